@@ -233,7 +233,8 @@ func (f *frozen) Items(ctx context.Context) iter.Seq2[Item, error] {
 				return
 			}
 			for _, item := range p.items {
-				if rest = All().After(item.Key); !yield(item, nil) {
+				rest = All().After(item.Key)
+				if !yield(item, nil) {
 					return
 				}
 			}

@@ -48,7 +48,8 @@ func (r *promptResolver) run(ctx context.Context, current resolver.Resolver, bui
 			}
 		}
 		wait.Pause(ctx, nil, lookUpPause)
-		if current.Close(); ctx.Err() != nil {
+		current.Close()
+		if ctx.Err() != nil {
 			return
 		}
 		select {

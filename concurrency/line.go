@@ -59,7 +59,8 @@ func joinLine(store kv.KV, q queue, me spot) (l *line, leave func()) {
 		leave = func() {
 			lines.Lock()
 			defer lines.Unlock()
-			if l.users--; l.users == 0 {
+			l.users--
+			if l.users == 0 {
 				delete(lines.m, key)
 			}
 		}

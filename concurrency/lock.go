@@ -137,7 +137,8 @@ func (l *Lock) Release(ctx context.Context) error {
 		go func() {
 			defer close(l.released)
 			l.s.stop()
-			if l.err = l.revoke(); lost != nil {
+			l.err = l.revoke()
+			if lost != nil {
 				l.err = failed("Release", kv.OutcomeNotDone, lost)
 			}
 		}()

@@ -142,7 +142,8 @@ func (g *guard) mayLease(ctx context.Context, id replkv.LeaseID) error {
 		r := u.writableFrom(caller.Username, key)
 		err = u.permits(caller, replkv.Access{Kind: replkv.AccessWrite, Ranges: []replkv.Range{r}})
 		_, to, open := r.Bounds()
-		if from = max(to, key+"\x00"); open {
+		from = max(to, key+"\x00")
+		if open {
 			break
 		}
 	}

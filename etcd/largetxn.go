@@ -38,7 +38,8 @@ func returnsItems(op replkv.Op) bool { return op.Kind == replkv.OpGet || op.Retu
 
 func onlyWrites(ops []replkv.Op) (writes []replkv.Op) {
 	for _, op := range ops {
-		if op.ReturnPrev = false; op.Kind != replkv.OpGet {
+		op.ReturnPrev = false
+		if op.Kind != replkv.OpGet {
 			writes = append(writes, op)
 		}
 	}
@@ -86,7 +87,8 @@ func (m *midTxn) get(op replkv.Op) (res replkv.OpResult, err error) {
 		opts = append(opts, replkv.KeysOnly())
 	}
 	add := func(item replkv.Item) {
-		if res.Count++; !op.CountOnly {
+		res.Count++
+		if !op.CountOnly {
 			res.Items = append(res.Items, item)
 		}
 	}

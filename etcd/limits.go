@@ -76,7 +76,8 @@ func (c *watchCounts) add(conn any) error {
 func (c *watchCounts) remove(conn any, n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.of[conn] -= n; c.of[conn] == 0 {
+	c.of[conn] -= n
+	if c.of[conn] == 0 {
 		delete(c.of, conn)
 	}
 }

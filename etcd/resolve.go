@@ -121,7 +121,8 @@ func holds(tx *replkv.ReadTx, compares []*pb.Compare) (held bool, proof []replkv
 			if err != nil {
 				return false, nil, err
 			}
-			if any = true; !want.Holds(&item) {
+			any = true
+			if !want.Holds(&item) {
 				return false, refute(want, &item), nil
 			}
 		}

@@ -49,7 +49,8 @@ func openSource(path string) (_ *source, err error) {
 			return nil, err
 		}
 	}
-	switch s.db, err = bolt.Open(s.file, 0, &bolt.Options{ReadOnly: true, Timeout: time.Second}); {
+	s.db, err = bolt.Open(s.file, 0, &bolt.Options{ReadOnly: true, Timeout: time.Second})
+	switch {
 	case errors.Is(err, bolterrors.ErrTimeout):
 		return nil, errors.New(`etcd is using this database: stop it first, or import a file of "etcdctl snapshot save"`)
 	case errors.As(err, new(*os.PathError)):

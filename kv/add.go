@@ -73,7 +73,8 @@ func (t *Tx) Add(key string, delta int64, opts ...SetOption) (int64, error) {
 		if err != nil || strconv.FormatInt(n, 10) != string(item.Value) {
 			return 0, txError(ErrNotInteger)
 		}
-		if sum += n; (sum < n) != (delta < 0) {
+		sum += n
+		if (sum < n) != (delta < 0) {
 			return 0, txError(ErrOverflow)
 		}
 		opts = []SetOption{KeepLease()}

@@ -15,7 +15,8 @@ func ClearRange(ctx context.Context, s KV, r Range) (DeleteResult, error) {
 	total, err := clearRange(ctx, s, r)
 	if e, ok := errors.AsType[*Error](err); ok { // err only describes the Scan or DeleteRange that failed
 		out := *e
-		if out.Op = "ClearRange"; total.Deleted > 0 || e.Outcome != OutcomeNotDone {
+		out.Op = "ClearRange"
+		if total.Deleted > 0 || e.Outcome != OutcomeNotDone {
 			out.Outcome = OutcomeUnknown
 		}
 		err = &out

@@ -81,7 +81,8 @@ func (t IndexedTable[T]) buildOnce(ctx context.Context, all bool) error {
 				err = nil // it can be read, and the program must be able to start in order to delete data
 			}
 		}
-		if first = cmp.Or(first, problem); problem != nil && !sealed.NeedsOtherKeys(problem) && x.Unique && !x.Built && err == nil {
+		first = cmp.Or(first, problem)
+		if problem != nil && !sealed.NeedsOtherKeys(problem) && x.Unique && !x.Built && err == nil {
 			err = t.drop(ctx, x.Name, func(listed listedIndex) bool { return !listed.Ready })
 		}
 	}
@@ -202,7 +203,8 @@ func (t IndexedTable[T]) drop(ctx context.Context, name string, may func(listedI
 	stays := false
 	_, err := t.Store.Update(ctx, func(tx *Tx) error {
 		l, err := t.readList(tx)
-		if stays = false; err != nil || l.find(name) == nil {
+		stays = false
+		if err != nil || l.find(name) == nil {
 			return err
 		}
 		if stays = !may(*l.find(name)); stays {

@@ -39,7 +39,8 @@ func (w *IndexedWriter[T]) Set(key string, value T, opts ...SetOption) error {
 		x := w.table.bind(x)
 		for _, value := range x.values(write.value) {
 			row, content := x.row(value, key)
-			if size += len(row) + len(content) + rowOverhead; x.Unique {
+			size += len(row) + len(content) + rowOverhead
+			if x.Unique {
 				reads = append(reads, row)
 			}
 		}

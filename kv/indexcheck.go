@@ -241,7 +241,8 @@ func (c *indexCheck[T]) value(x boundIndex[T], record Item, value string) error 
 		row, err = c.claimable(c.tx, x, record.Key, value)
 	}
 	p := IndexProblem{Index: x.Name, Key: record.Key, Err: err}
-	switch _, p.unrepaired = errors.AsType[*UniqueError](err); {
+	_, p.unrepaired = errors.AsType[*UniqueError](err)
+	switch {
 	case p.unrepaired:
 	case err != nil:
 		return err
@@ -252,7 +253,8 @@ func (c *indexCheck[T]) value(x boundIndex[T], record Item, value string) error 
 	default:
 		return nil
 	}
-	if c.problems = append(c.problems, p); !c.repair || p.unrepaired {
+	c.problems = append(c.problems, p)
+	if !c.repair || p.unrepaired {
 		return nil
 	}
 	return c.tx.Set(key, content, WithLease(record.Lease))

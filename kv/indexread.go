@@ -174,7 +174,8 @@ func (s *indexSearch[T]) pass(row string) {
 
 // sort puts rows into the order of the search.
 func (s *indexSearch[T]) sort(rows []Item) {
-	if slices.SortFunc(rows, func(a, b Item) int { return strings.Compare(a.Key, b.Key) }); s.reverse {
+	slices.SortFunc(rows, func(a, b Item) int { return strings.Compare(a.Key, b.Key) })
+	if s.reverse {
 		slices.Reverse(rows)
 	}
 }
@@ -199,10 +200,12 @@ func (s *indexSearch[T]) run(found func(e Entry[T], row string, undecodable erro
 			if err != nil && !ok {
 				return err
 			}
-			if s.pass(row.Key); !ok {
+			s.pass(row.Key)
+			if !ok {
 				continue
 			}
-			if n++; !found(e, row.Key, err) || n == s.limit {
+			n++
+			if !found(e, row.Key, err) || n == s.limit {
 				return nil
 			}
 		}

@@ -53,7 +53,8 @@ func (t IndexedTable[T]) Delete(ctx context.Context, key string, opts ...DeleteO
 	}
 	res := DeleteResult{Revision: rev}
 	if err == nil && old.Key != "" {
-		if res.Deleted = 1; o.ReturnPrev {
+		res.Deleted = 1
+		if o.ReturnPrev {
 			res.Prev = []Item{old}
 		}
 	}

@@ -47,17 +47,20 @@ func List(ctx context.Context, s KV, prefix, delimiter string, opts ...ScanOptio
 					yield(ListEntry{}, err)
 					return
 				}
-				if read++; group != "" && strings.HasPrefix(item.Key, group) {
+				read++
+				if group != "" && strings.HasPrefix(item.Key, group) {
 					continue
 				}
 				e := entryOf(item, prefix, delimiter)
-				if finished++; e.Group {
+				finished++
+				if e.Group {
 					group = e.Key
 				}
 				if o.ReadAt != nil {
 					*o.ReadAt = rev
 				}
-				if yielded++; !yield(e, nil) || yielded == o.Limit {
+				yielded++
+				if !yield(e, nil) || yielded == o.Limit {
 					return
 				}
 				var more bool

@@ -72,12 +72,14 @@ func (m *Mirror[T]) apply(c TableChange[T], err error) {
 			m.entries[e.Entry.Key] = mirrored[T]{e.Entry, e.Err}
 		}
 	}
-	if m.err = err; err != nil {
+	m.err = err
+	if err != nil {
 		close(m.changed)
 		close(m.advanced)
 		return
 	}
-	if m.heard = time.Now(); len(c.Events) > 0 {
+	m.heard = time.Now()
+	if len(c.Events) > 0 {
 		close(m.changed)
 		m.changed = make(chan struct{})
 	}

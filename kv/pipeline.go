@@ -111,7 +111,8 @@ func (p *pipeline[W]) send() {
 		return
 	}
 	if len(p.flying) >= bulkInFlight {
-		if <-p.flying[0].done; p.flying[0].err == nil { // flush reports a batch that has failed
+		<-p.flying[0].done
+		if p.flying[0].err == nil { // flush reports a batch that has failed
 			p.flying = slices.Delete(p.flying, 0, 1)
 		}
 	}
@@ -230,7 +231,8 @@ func (p *pipeline[W]) flush() error {
 	p.send()
 	var e BulkError
 	for _, b := range p.flying {
-		if <-b.done; e.Err == nil {
+		<-b.done
+		if e.Err == nil {
 			e.Err, e.Refused = b.err, b.refused
 		}
 		for _, w := range b.writes {

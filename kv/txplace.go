@@ -27,7 +27,8 @@ func (t *ReadTx) For(s KV) *ReadTx {
 		return t
 	}
 	view := *t
-	if view.prefix, view.store = prefix, prefix; strings.HasPrefix(t.prefix, t.inside) {
+	view.prefix, view.store = prefix, prefix
+	if strings.HasPrefix(t.prefix, t.inside) {
 		view.inside = t.prefix
 	}
 	if !serves {

@@ -90,7 +90,8 @@ func (t frozenTx) scan(r Range, o ScanOptions, yield func(Item, error) bool) {
 	own := t.seen.first(r, o.Reverse)
 	giveOwn := func() bool {
 		node := own
-		if own = t.seen.first(r.beyond(node.key, o.Reverse), o.Reverse); node.write.delete {
+		own = t.seen.first(r.beyond(node.key, o.Reverse), o.Reverse)
+		if node.write.delete {
 			return true
 		}
 		item := Item{Key: node.key, Lease: node.write.lease}
@@ -109,7 +110,8 @@ func (t frozenTx) scan(r Range, o ScanOptions, yield func(Item, error) bool) {
 		}
 		replaced := false
 		for own != nil && (own.key == item.Key || (own.key < item.Key) != o.Reverse) {
-			if replaced = own.key == item.Key; !giveOwn() {
+			replaced = own.key == item.Key
+			if !giveOwn() {
 				return
 			}
 		}
@@ -132,7 +134,8 @@ func (t frozenTx) stored(r Range, o ScanOptions) iter.Seq2[Item, error] {
 		for {
 			n, last := 0, ""
 			for item, err := range t.from.Scan(t.ctx, r, o) {
-				if n, last = n+1, item.Key; !yield(item, err) || err != nil {
+				n, last = n+1, item.Key
+				if !yield(item, err) || err != nil {
 					return
 				}
 			}

@@ -29,7 +29,8 @@ func (o S3Options) credentials() (*credentials.Credentials, error) {
 	case !given:
 		id, secret, token = os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"), os.Getenv("AWS_SESSION_TOKEN")
 	}
-	if id, secret = strings.TrimSpace(id), strings.TrimSpace(secret); id == "" || secret == "" {
+	id, secret = strings.TrimSpace(id), strings.TrimSpace(secret)
+	if id == "" || secret == "" {
 		return nil, errors.New("no credentials: set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, name a file, or ask for the instance's role")
 	}
 	return credentials.NewStaticV4(id, secret, strings.TrimSpace(token)), nil

@@ -60,7 +60,8 @@ func parseS3(location string) (o S3Options, err error) {
 		case name == "region":
 			o.Region = value
 		case name == "credentials-file":
-			if o.CredentialsFile = value; value == "" {
+			o.CredentialsFile = value
+			if value == "" {
 				return o, errors.New("has an empty credentials-file")
 			}
 		case name == "instance-role":

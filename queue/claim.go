@@ -25,7 +25,8 @@ func (w *worker[T]) dispatch() error {
 		var rev kv.Revision
 		over, pending := delays()
 		due, err := w.due(ctx, over, n+w.spread, &rev)
-		if jobs = choose(due, n); err != nil || len(due) > 0 {
+		jobs = choose(due, n)
+		if err != nil || len(due) > 0 {
 			return err
 		}
 		due, err = w.idle(ctx, pending, rev)
@@ -80,7 +81,8 @@ func (w *worker[T]) claim(jobs []position) error {
 		}
 		for i := range jobs {
 			p := &jobs[i]
-			if p.key, p.Attempts, p.Claimed = runningKeys+w.name+"/"+p.id, waiting[i].Attempts+1, w.lease == 0; p.Claimed {
+			p.key, p.Attempts, p.Claimed = runningKeys+w.name+"/"+p.id, waiting[i].Attempts+1, w.lease == 0
+			if p.Claimed {
 				p.key = waitingKey(p.id, leaselessClaim)
 			}
 			txn.Then = append(txn.Then, kv.TxnOp(waiting[i].leave(keep(p.history).setOp(p.key))))
@@ -166,7 +168,8 @@ func (w *worker[T]) fence(ctx context.Context) error {
 		if err != nil && !errors.Is(err, kv.ErrNotFound) {
 			return err
 		}
-		if w.version, w.seen = item.Version, item.ModRevision; w.version == 0 { // the lease has ended, unless the key was deleted
+		w.version, w.seen = item.Version, item.ModRevision
+		if w.version == 0 { // the lease has ended, unless the key was deleted
 			txn.If = []kv.Compare{w.unfenced()}
 		}
 		return err

@@ -145,7 +145,8 @@ func ExampleQueue_Jobs() {
 			check(err)
 		}
 		for job, err := range reminders.Jobs(ctx, queue.Delayed) {
-			switch check(err); job.Value {
+			check(err)
+			switch job.Value {
 			case "ann":
 				check(reminders.Cancel(ctx, job.ID))
 			case "bob":

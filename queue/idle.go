@@ -81,7 +81,8 @@ func (o *outlook) next(now time.Time) (due []position, wait time.Duration) {
 		wait = min(wait, o.horizon.Sub(now))
 	}
 	for _, p := range o.jobs {
-		if wait = min(wait, p.turn.Sub(now)); !p.turn.After(now) {
+		wait = min(wait, p.turn.Sub(now))
+		if !p.turn.After(now) {
 			due = append(due, p.position)
 		}
 	}

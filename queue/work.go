@@ -133,10 +133,12 @@ func (c *crew[T]) shift() {
 	alive, abandon := context.WithCancel(context.WithoutCancel(c.taking))
 	unhook := context.AfterFunc(w.intake, abandon) // a Grant that waits must not delay stopping
 	session, err := concurrency.NewSession(alive, c.q.Store, c.q.LeaseTTL)
-	if c.overloads++; !errors.Is(err, kv.ErrOverloaded) {
+	c.overloads++
+	if !errors.Is(err, kv.ErrOverloaded) {
 		c.overloads = 0
 	}
-	switch unhook(); {
+	unhook()
+	switch {
 	case err == nil:
 		w.lease, w.name = session.Lease(), fmt.Sprintf("%016x", session.Lease())
 		c.workers.Go(func() { w.holdLease(alive, session) })
@@ -150,7 +152,8 @@ func (c *crew[T]) shift() {
 	c.workers.Go(func() {
 		defer abandon()
 		defer w.lose()
-		if w.jobs.Wait(); session != nil {
+		w.jobs.Wait()
+		if session != nil {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(alive), graceTime)
 			defer cancel()
 			session.Close(ctx) // if this fails, the lease expires by itself

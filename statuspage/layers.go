@@ -16,7 +16,8 @@ func (b *browser) layers(w http.ResponseWriter, r *http.Request) {
 	if p.Indexes, err = inventory.Indexes(ctx, b.db, parseKey(p.Prefix)); err == nil {
 		p.Queues, err = inventory.Queues(ctx, b.db, parseKey(p.Prefix))
 	}
-	if p.fail(err); ctx.Err() != nil {
+	p.fail(err)
+	if ctx.Err() != nil {
 		p.Error = "The search has not finished in time. Enter a longer prefix, and check that the cluster has a leader."
 	}
 	render(w, "layers", p)

@@ -59,7 +59,8 @@ func (t *txnRun) stageSum(key []byte, before *row.Version, delta int64, lease, t
 		if !ok {
 			return 0, nil, kv.ErrNotInteger
 		}
-		if sum += n; (sum < n) != (delta < 0) {
+		sum += n
+		if (sum < n) != (delta < 0) {
 			return 0, nil, kv.ErrOverflow
 		}
 	}

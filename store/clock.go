@@ -27,7 +27,8 @@ func (a *applier) advanceClock(env *command.Envelope, term uint64) {
 	if c.FirstRevision == 0 {
 		c.FirstProposed, c.FirstRevision = env.TimeMillis, uint64(a.st.Revision)
 	}
-	if c.Proposed = env.TimeMillis; a.st.CommandTerm != term {
+	c.Proposed = env.TimeMillis
+	if a.st.CommandTerm != term {
 		c.Led = 0
 	}
 	if c.Advance(env.Tenure, term) {

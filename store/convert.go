@@ -179,7 +179,8 @@ func translate(old *format0.State, set func(key, value []byte) error, change fun
 			return old.Changes(uint64(st.Compacted), uint64(st.Revision), func(c format0.Change, newest bool) error {
 				v := last.Next(c.Revision, uint64(st.Compacted))
 				v.Sub, v.Create, v.Number, v.Lease = c.Sub, c.Create, c.Version, c.Lease
-				if last = v; newest {
+				last = v
+				if newest {
 					last = row.Version{}
 				}
 				if err := change(c.Key, &v, c.Value); err != nil || !newest || c.Lease == 0 {
@@ -254,7 +255,8 @@ func (w *rowWriter) copyChanges(st State, each func(add func(k, encoded []byte) 
 		}
 		x.Publish(changes, index.Position{Revision: kv.Revision(through)}, func() {})
 		clear(changes)
-		if changes, bytes = changes[:0], 0; x.Backlog() < index.BacklogFull {
+		changes, bytes = changes[:0], 0
+		if x.Backlog() < index.BacklogFull {
 			return nil
 		}
 		return x.Write()

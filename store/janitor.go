@@ -152,7 +152,8 @@ func (j *janitor) keepHistory() {
 	var removal, arranging <-chan time.Time // nil unless that work is scheduled
 	round := func() {
 		j.report(j.with(j.ctx, j.round))
-		if j.hadRound.Store(true); arranging == nil {
+		j.hadRound.Store(true)
+		if arranging == nil {
 			arranging = j.arrange()
 		}
 	}
@@ -192,7 +193,8 @@ func (j *janitor) arrange() <-chan time.Time {
 		}
 		return err
 	})
-	if j.report(err); err != nil || !stepped {
+	j.report(err)
+	if err != nil || !stepped {
 		return nil
 	}
 	return time.After(restAfter(time.Since(began), j.s.State().Revision-before))
@@ -229,7 +231,8 @@ func (j *janitor) round(ctx context.Context, e *database) error {
 		last.eng, last.compacted, last.flushed, last.flushedAt = id, e.Removing(), progress{}, time.Now()
 	}
 	waited := last.compacted
-	if last.compacted = x.Compacted(); waited > 0 {
+	last.compacted = x.Compacted()
+	if waited > 0 {
 		if _, err := x.Remove(ctx, waited, true); err != nil {
 			return err
 		}
@@ -329,7 +332,8 @@ func (j *janitor) survey() {
 			}
 			return nil
 		})
-		if j.s.notice(e, &err); err != nil && !errors.Is(err, kv.ErrClosed) {
+		j.s.notice(e, &err)
+		if err != nil && !errors.Is(err, kv.ErrClosed) {
 			j.s.opts.Logger.Warn("state: could not read the keys, so creating new ones is slower", "error", err)
 		}
 	})

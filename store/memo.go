@@ -39,7 +39,8 @@ func (s *Store) saveMemo(e *database, final []byte) {
 		_, err := io.Copy(w, struct{ io.Reader }{bytes.NewReader(b)}) // in pieces
 		return err
 	})
-	if e.memos.Add(1); err == nil {
+	e.memos.Add(1)
+	if err == nil {
 		err = errors.Join(fs.Rename(path+unfinishedSuffix, path), disk.SyncDir(fs, e.Dir))
 	}
 	if err != nil {

@@ -113,7 +113,8 @@ func (s *Store) releasePartial(keep bool) error {
 	p := &s.partial
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.running, p.since = false, time.Now(); keep {
+	p.running, p.since = false, time.Now()
+	if keep {
 		return nil
 	}
 	return s.dropPartialLocked()
@@ -156,7 +157,8 @@ func (c *Checkpoint) Resume(received []byte) {
 		return
 	}
 	c.from = c.e.origin
-	if c.addMemo(); origin(r.Bytes()) != c.from {
+	c.addMemo()
+	if origin(r.Bytes()) != c.from {
 		return
 	}
 	sizes := map[string]int64{}
@@ -206,7 +208,8 @@ func keepOmitted(fs disk.FS, dir string, files []fileInfo) error {
 	}
 	omitted := map[string]bool{}
 	for _, f := range files {
-		if omitted[f.name] = f.omitted; !f.omitted {
+		omitted[f.name] = f.omitted
+		if !f.omitted {
 			continue
 		}
 		if info, err := fs.Stat(fs.PathJoin(dir, f.name)); err != nil || info.Size() != f.size {

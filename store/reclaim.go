@@ -59,7 +59,8 @@ func (s *Store) room(e *database, opened time.Time) index.Room {
 		r.Spare = r.Quota // SetRoom does not say which of the two it means
 		return r
 	}
-	if r.Uptime = time.Since(opened); own.Quota > 0 {
+	r.Uptime = time.Since(opened)
+	if own.Quota > 0 {
 		r.Quota = min(r.Quota, own.Quota-e.Size())
 	}
 	if bytes := diskOf(s.opts.FS, s.dir); bytes.Total > 0 {

@@ -146,7 +146,8 @@ func (g *pager) complete() (err error) {
 	if len(g.missing) > 0 {
 		err = g.readMissing()
 	}
-	for g.pending.Store(0); err == nil && g.sized < len(g.items) && !g.overflows(); g.sized++ {
+	g.pending.Store(0)
+	for ; err == nil && g.sized < len(g.items) && !g.overflows(); g.sized++ {
 		item := &g.items[g.sized]
 		if item.Value == nil && !g.KeysOnly { // the values were larger than expected
 			item.Value, err = g.changes.Value(uint64(item.ModRevision), []byte(item.Key))

@@ -23,7 +23,8 @@ func (s *Store) Scrub(progress func(done, total int64) error) error {
 		known := e.damage.Load()
 		var read int64
 		report := func(done, total int64) error {
-			if read = done; s.eng.Load() != e {
+			read = done
+			if s.eng.Load() != e {
 				return errReplaced
 			}
 			return progress(done, total)

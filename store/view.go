@@ -47,7 +47,8 @@ func (v *View) begin(history bool) (oldest kv.Revision, err error) {
 	if v.rev == 0 {
 		v.rev = v.st.Revision
 	}
-	if oldest = v.rev; history {
+	oldest = v.rev
+	if history {
 		oldest = v.st.Compacted
 	}
 	return oldest, v.st.Check(v.rev)

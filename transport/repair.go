@@ -52,7 +52,8 @@ func (t *Transport) FetchState(ctx context.Context, id, addr string, index uint6
 	r := &stateReader{stall: wait.CancelOnStall(cancel, 2*t.cfg.Timeouts.SnapshotStall, errStalled)}
 	defer r.stall.Stop()
 	if r.rpc, err = peerpb.NewPeerClient(c).FetchState(t.outgoing(ctx, id), &peerpb.FetchStateRequest{Index: index}); err == nil {
-		if r.next(); r.err == nil {
+		r.next()
+		if r.err == nil {
 			r.err = p.checkStream(r.rpc.Header())
 		}
 		if err = r.err; err == nil {

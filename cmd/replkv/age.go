@@ -36,7 +36,8 @@ func (s *sealedBackup) write(w io.Writer, backup func(io.Writer) error) error {
 	}()
 	stream, err := store.ReadStream(io.TeeReader(r, plain))
 	r.CloseWithError(err)
-	if <-done; err != nil {
+	<-done
+	if err != nil {
 		return err
 	}
 	members, err := datadir.DecodeConfiguration(stream.Config)

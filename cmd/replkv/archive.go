@@ -68,7 +68,8 @@ func (a *app) restore(ctx context.Context, cfg replkv.Config, from string, s *so
 	p := a.progress("restore", 0)
 	src.Bucket = countedBucket{src.Bucket, p}
 	reached, err := replkv.RestoreArchive(ctx, cfg, src)
-	if p.done(); err != nil {
+	p.done()
+	if err != nil {
 		return out, err
 	}
 	for _, jump := range reached.ClockJumps {
@@ -192,7 +193,8 @@ func (a *app) verifyArchiveCommand() *cobra.Command {
 		p := a.progress("verify", 0)
 		src.Bucket = countedBucket{src.Bucket, p}
 		reached, err := replkv.VerifyArchive(cmd.Context(), src, "")
-		if p.done(); err != nil {
+		p.done()
+		if err != nil {
 			return err
 		}
 		if a.json {

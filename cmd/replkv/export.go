@@ -79,7 +79,8 @@ Keys with a lease also have "ttl", the seconds that are left, "wholeTtlMs", "lea
 				if err := out.printJSON(row); err != nil {
 					return err
 				}
-				if n++; n%1000 == 0 && !terminal(a.out) {
+				n++
+				if n%1000 == 0 && !terminal(a.out) {
 					shown.show(func() string { return fmt.Sprintf("%d keys", n) })
 				}
 			}

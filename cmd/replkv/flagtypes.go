@@ -114,7 +114,8 @@ type addrFlag struct {
 }
 
 func (f addrFlag) Set(text string) (err error) {
-	if *f.addr = ""; text != "" {
+	*f.addr = ""
+	if text != "" {
 		*f.addr, err = input.Addr(text)
 	}
 	if f.tls != nil && input.HasTLSScheme(text) {

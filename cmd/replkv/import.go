@@ -287,7 +287,8 @@ func parseRecord(text []byte, hasExtra func()) (r record, err error) {
 	}
 	if row.KeyBase64 != "" {
 		key, err := base64.StdEncoding.DecodeString(row.KeyBase64)
-		if r.key = string(key); err != nil {
+		r.key = string(key)
+		if err != nil {
 			return r, fmt.Errorf("keyBase64: %w", err)
 		}
 	}

@@ -44,7 +44,8 @@ func (j *job) signal(sig os.Signal) {
 	if passedOn[sig] {
 		j.asked.Store(true)
 	}
-	if j.group.signal(sig); passedOn[sig] && !j.suspended.Load() {
+	j.group.signal(sig)
+	if passedOn[sig] && !j.suspended.Load() {
 		j.group.signal(syscall.SIGCONT) // a stopped process could not react
 	}
 }
@@ -100,7 +101,8 @@ func (j *job) wait(interactive bool) exit {
 			j.suspend()
 			j.resume(interactive)
 		case status.StopSignal() == syscall.SIGTTIN, status.StopSignal() == syscall.SIGTTOU:
-			if interactive = true; !j.tty.belongsTo(ownGroup()) {
+			interactive = true
+			if !j.tty.belongsTo(ownGroup()) {
 				j.suspend()
 			}
 			j.resume(interactive)

@@ -93,7 +93,8 @@ func readPages(ctx context.Context, records iter.Seq2[record, error], pages chan
 	bytes := 0
 	leases := map[kv.LeaseID]bool{}
 	for r, err := range records {
-		if p.err = err; err != nil {
+		p.err = err
+		if err != nil {
 			break
 		}
 		p.records, bytes = append(p.records, r), bytes+len(r.key)+len(r.value)
@@ -122,7 +123,8 @@ func (a *app) load(ctx context.Context, what string, l *loader, records iter.Seq
 	started := false
 	for p := range pages {
 		if err = l.write(ctx, p.records); err == nil && p.err != nil {
-			if err = p.err; started || len(p.records) > 0 {
+			err = p.err
+			if started || len(p.records) > 0 {
 				err = fmt.Errorf("%w; everything before that is done", err)
 			}
 		}
@@ -132,10 +134,12 @@ func (a *app) load(ctx context.Context, what string, l *loader, records iter.Seq
 		started = true
 		shown.show(l.counts.String)
 	}
-	if shown.done(); l.counts.Written > 0 {
+	shown.done()
+	if l.counts.Written > 0 {
 		a.warnOfIndexes(ctx, l.db, &l.touched)
 	}
-	switch err = cmp.Or(err, context.Cause(ctx)); {
+	err = cmp.Or(err, context.Cause(ctx))
+	switch {
 	case err != nil && (l.counts.Written > 0 || errors.Is(err, kv.ErrOutcomeUnknown)):
 		return partial{fmt.Errorf("%w (%v)", err, l.counts)}
 	case err != nil:

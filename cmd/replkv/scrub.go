@@ -59,7 +59,8 @@ Exit code: 0 all have passed; 1 something was found, or could not be checked.`,
 			if err != nil {
 				return err
 			}
-			if all = append(all, s); !a.json {
+			all = append(all, s)
+			if !a.json {
 				fmt.Fprintln(a.out, s)
 			}
 		}
@@ -129,7 +130,8 @@ func (a *app) scrub(ctx context.Context, c *connection, m *replkvv1.Member) (scr
 	for running := true; running && err == nil; {
 		select {
 		case err = <-done:
-			if running = false; err == nil {
+			running = false
+			if err == nil {
 				u, err = upkeep()
 			}
 		case <-time.After(progressEvery):

@@ -73,7 +73,8 @@ func (c *cluster) open() error {
 	db, err := replkv.Open(c.config)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.tried, c.db, c.failed = true, db, err; err == nil {
+	c.tried, c.db, c.failed = true, db, err
+	if err == nil {
 		c.latest.Store(db)
 	}
 	return err

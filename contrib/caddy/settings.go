@@ -33,7 +33,8 @@ func (m *Module) texts() map[string]*string {
 
 // UnmarshalCaddyfile implements caddyfile.Unmarshaler. The settings have the same names as in JSON.
 func (m *Module) UnmarshalCaddyfile(d *caddyfile.Dispenser) error {
-	if d.Next(); d.NextArg() {
+	d.Next()
+	if d.NextArg() {
 		return d.Err("the settings of replkv belong in a block")
 	}
 	seen := map[string]bool{}
@@ -46,7 +47,8 @@ func (m *Module) UnmarshalCaddyfile(d *caddyfile.Dispenser) error {
 		case seen[name]:
 			return d.Errf("%s is set twice", name)
 		case name == "archive_restore":
-			if m.ArchiveRestore = true; len(args) > 0 {
+			m.ArchiveRestore = true
+			if len(args) > 0 {
 				return d.Err("archive_restore takes no value")
 			}
 		case len(args) == 0 || len(args) > 1 && !isList:

@@ -72,7 +72,8 @@ func (a *authorities) pairing(name string, value []byte) (cert []byte, paired bo
 		return nil, paired
 	}
 	held, paired := a.certs.LoadAndDelete(sibling(name, ".crt"))
-	if cert, _ = held.([]byte); !paired { // the key comes first, so this is not Caddy
+	cert, _ = held.([]byte)
+	if !paired { // the key comes first, so this is not Caddy
 		a.loaded.Delete(sibling(name, ".crt"))
 	}
 	return cert, paired

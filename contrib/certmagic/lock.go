@@ -246,7 +246,8 @@ func (s *Storage) RenewLockLease(ctx context.Context, name string, _ time.Durati
 	}
 	s.locks.mu.Lock()
 	unlocked := s.locks.held[name] != entry
-	if entry.reported = again == nil; again != nil {
+	entry.reported = again == nil
+	if again != nil {
 		entry.Lock, entry.least = again, s.firstUnder(again)
 	}
 	s.locks.mu.Unlock()

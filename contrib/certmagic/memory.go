@@ -79,7 +79,8 @@ func (m *memory) record(values draft, rev, seen kv.Revision, wrote bool) {
 	if rev < seen {
 		m.recent, m.older, m.size, m.newest, m.written = nil, nil, 0, 0, 0
 	}
-	if m.newest = max(m.newest, rev); wrote {
+	m.newest = max(m.newest, rev)
+	if wrote {
 		m.written = max(m.written, rev)
 	}
 	for name, value := range values {
@@ -99,7 +100,8 @@ func (m *memory) putLocked(name string, v version) {
 		}
 	}
 	old, replaces := m.recent[name]
-	if m.size += len(v.value) - len(old.value); !replaces {
+	m.size += len(v.value) - len(old.value)
+	if !replaces {
 		m.size += len(name) + entryBytes
 	}
 	m.recent[name] = v

@@ -78,7 +78,8 @@ func (e *Elector) campaign(ctx context.Context, lost *concurrency.Lock) (_ *conc
 func (e *Elector) Close(ctx context.Context) error {
 	e.turn <- struct{}{} // IsLeader returns within its patience
 	defer func() { <-e.turn }()
-	if e.closed = true; e.lock == nil {
+	e.closed = true
+	if e.lock == nil {
 		return nil
 	}
 	if err := e.lock.Release(ctx); !errors.Is(err, concurrency.ErrSessionEnded) {

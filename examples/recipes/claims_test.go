@@ -133,7 +133,8 @@ func TestSettingsClaims(t *testing.T) {
 			if !maps.Equal(settings, want) {
 				t.Errorf("call %d has %d settings, or wrong values", calls, len(settings))
 			}
-			if calls++; calls == 1 {
+			calls++
+			if calls == 1 {
 				write("second")
 			} else {
 				stop()

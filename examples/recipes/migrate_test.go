@@ -32,7 +32,8 @@ func TestMigrateSurvivesCrashes(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			calls := 0
 			done = Migrate(ctx, table(), "migrations/1", func(s string) string {
-				if calls++; calls == 75 {
+				calls++
+				if calls == 75 {
 					cancel()
 				}
 				return s + "!"

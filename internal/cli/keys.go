@@ -89,7 +89,8 @@ const ageMagic = "age-encryption.org/"
 func (k *Keys) Plain(o Offsite, name string, r io.Reader) (_ io.Reader, encrypted bool, err error) {
 	head := make([]byte, len(ageMagic))
 	n, _ := io.ReadFull(r, head) // the next Read meets the same error
-	if r = io.MultiReader(bytes.NewReader(head[:n]), r); string(head) != ageMagic {
+	r = io.MultiReader(bytes.NewReader(head[:n]), r)
+	if string(head) != ageMagic {
 		return r, false, nil
 	}
 	if k.Identity == "" {

@@ -63,7 +63,8 @@ func (f *pooledFile) install(file vfs.File) vfs.File {
 	}
 	for e := p.files.Back(); e != nil && p.files.Len() > limit; {
 		old := e.Value.(*pooledFile)
-		if e = e.Prev(); old.users == 0 {
+		e = e.Prev()
+		if old.users == 0 {
 			surplus = append(surplus, old.dropLocked())
 		}
 	}
@@ -141,7 +142,8 @@ func (f *pooledFile) Stat() (vfs.FileInfo, error) {
 func (f *pooledFile) Close() error {
 	var file vfs.File
 	f.pool.mu.Lock()
-	if f.closed = true; f.file != nil {
+	f.closed = true
+	if f.file != nil {
 		file = f.dropLocked()
 	}
 	f.pool.mu.Unlock()

@@ -82,7 +82,8 @@ func (e *damageError) Salvage(index, term uint64, floor *Floor) (ok bool, err er
 				return err
 			}
 		}
-		if l.mu.stable = r.stable; r.staleStable {
+		l.mu.stable = r.stable
+		if r.staleStable {
 			l.mu.stable = raised(r.stable, floor.State())
 		}
 		ok = true
@@ -223,10 +224,12 @@ func (r *remains) readFrames(s *segment) error {
 			return nil
 		}
 		r.continueAt(f.next)
-		switch r.first = f.first; f.kind {
+		r.first = f.first
+		switch f.kind {
 		case frameState:
 			stable, err := decodeState(b[at+frameHeadBytes : end])
-			if r.skipped, r.staleStable = err != nil, err != nil; err == nil {
+			r.skipped, r.staleStable = err != nil, err != nil
+			if err == nil {
 				r.stable = stable
 			}
 		case frameEntries:
@@ -255,14 +258,25 @@ func (r *remains) readRows(s *segment, index uint64, at int64, b []byte) {
 		}
 		if checkEntry(index, row) != nil {
 			r.skipped = true
-		} else if r.continueAt(index); !r.incomplete {
-			if len(s.rows) == 0 {
-				s.first, r.runs = index, append(r.runs, s)
-			}
-			s.rows, r.next = append(s.rows, uint32(at)), index+1
+		} else {
+			r.addRow(s, index, at)
 		}
 		at += int64(len(row))
 	}
+}
+
+// addRow records the valid row at offset at, unless entries before it are missing.
+func (r *remains) addRow(s *segment, index uint64, at int64) {
+	r.continueAt(index)
+	if r.incomplete {
+		return
+	}
+	if len(s.rows) == 0 {
+		s.first = index
+		r.runs = append(r.runs, s)
+	}
+	s.rows = append(s.rows, uint32(at))
+	r.next = index + 1
 }
 
 // continueAt records that index is the log's next entry.

@@ -74,7 +74,8 @@ func (l *Log) fileStart(index uint64, tailBytes int64) uint64 {
 	defer l.mu.Unlock()
 	for i := len(l.mu.segments) - 1; i > 0; i-- {
 		s := l.mu.segments[i]
-		if tailBytes -= s.end; len(s.rows) > 0 && s.first <= index && tailBytes <= 0 {
+		tailBytes -= s.end
+		if len(s.rows) > 0 && s.first <= index && tailBytes <= 0 {
 			return s.first
 		}
 	}

@@ -61,8 +61,8 @@ var ofBackups = []mutant{
 	{
 		name: "a cluster is healthy although its archive has no base",
 		file: "internal/upkeep/timeline/health.go",
-		old:  "if u.unreliable = p.CheckReliable(); p",
-		new:  "if u.unreliable = nil; p",
+		old:  "u.unreliable = p.CheckReliable()",
+		new:  "u.unreliable = nil",
 		by:   trial{profile: "diskless", seed: 3, why: `is lost although the verdict was healthy|in vain for a member that serves|does not start`},
 	},
 	{

@@ -9,7 +9,8 @@ var ofInterruptions = []mutant{
 		if err = errors.Join(err, context.Cause(ctx)); err != nil {
 			return nil, 0, err
 		}
-		if obsolete = append(obsolete, isObsolete); isObsolete {
+		obsolete = append(obsolete, isObsolete)
+		if isObsolete {
 			keyBytes += int64(len(k))
 		} else {
 			kept++
@@ -20,7 +21,8 @@ var ofInterruptions = []mutant{
 		if err = errors.Join(err, context.Cause(ctx)); err != nil {
 			return nil, 0, err
 		}
-		if obsolete = append(obsolete, isObsolete); isObsolete {
+		obsolete = append(obsolete, isObsolete)
+		if isObsolete {
 			keyBytes += int64(len(k))
 		} else {
 			kept++

@@ -168,7 +168,8 @@ func (o *options) storeFlags(f *flag.FlagSet) {
 			text += "s"
 		}
 		d, err := input.Duration(text)
-		if o.etcd.TokenTTL = d; d <= 0 { // as in etcd
+		o.etcd.TokenTTL = d
+		if d <= 0 { // as in etcd
 			o.etcd.TokenTTL = defaultTokenTTL
 		}
 		return err

@@ -48,7 +48,8 @@ func (l *logFlags) open(stdout, stderr io.Writer) (*slog.Logger, func(), error) 
 	var files []io.Closer
 	toStderr := false
 	for name := range strings.SplitSeq(l.outputs, ",") {
-		switch name = input.Bare(name); name {
+		name = input.Bare(name)
+		switch name {
 		case "":
 		case "default", "stderr", "systemd/journal": // systemd passes stderr to its journal
 			toStderr = true

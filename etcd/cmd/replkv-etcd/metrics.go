@@ -92,7 +92,8 @@ func shortID(id string) string { return cmp.Or(strings.TrimLeft(id, "0"), "0") }
 func histogram(name, help string, h replkv.Histogram) prometheus.Metric {
 	count, buckets := uint64(0), map[float64]uint64{}
 	for i, n := range h.Counts {
-		if count += n; i < len(h.Bounds) {
+		count += n
+		if i < len(h.Bounds) {
 			buckets[h.Bounds[i]] = count
 		}
 	}

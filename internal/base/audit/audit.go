@@ -56,7 +56,8 @@ func Write(ctx context.Context, log *slog.Logger, kind Kind, message string, arg
 			if i > 0 && (line[i-1] == "addr" || line[i-1] == "urls" || line[i-1] == "error") {
 				text = input.HidePasswords(text)
 			}
-			if line[i] = text; len(text) > longestText {
+			line[i] = text
+			if len(text) > longestText {
 				line[i] = text[:longestText] + "..."
 			}
 		}

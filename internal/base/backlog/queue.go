@@ -81,7 +81,8 @@ func (q *queue) next() (write func()) {
 	q.began = time.Now()
 	write, q.lines[0], q.lines = q.lines[0], nil, q.lines[1:]
 	dropped := q.dropped
-	if q.dropped = 0; dropped == 0 {
+	q.dropped = 0
+	if dropped == 0 {
 		return write
 	}
 	line := write

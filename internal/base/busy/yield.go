@@ -75,10 +75,12 @@ func (s *scheduler) measure() time.Duration {
 func (s *scheduler) observe() {
 	defer s.peak.Store(nil)
 	for short, unasked := 0, 0; short < shortTurns && unasked < unaskedTurns; {
-		if short++; s.turn() >= longTurn/2 {
+		short++
+		if s.turn() >= longTurn/2 {
 			short = 0
 		}
-		if unasked++; s.asked.Swap(false) {
+		unasked++
+		if s.asked.Swap(false) {
 			unasked = 0
 		}
 	}

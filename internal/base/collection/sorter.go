@@ -44,7 +44,8 @@ const (
 // Add adds a row. The caller must not change key or value afterwards.
 func (s *Sorter) Add(key, value []byte) error {
 	s.rows, s.added = append(s.rows, row{key, value}), s.added+1
-	if s.bytes += len(key) + len(value) + rowOverhead; s.bytes < s.Memory {
+	s.bytes += len(key) + len(value) + rowOverhead
+	if s.bytes < s.Memory {
 		return nil
 	}
 	return s.spill()

@@ -145,7 +145,8 @@ func (t *Table[K, V]) unlink(s *tableShard, free int) {
 		}
 	}
 	s.slots[free] = 0
-	if s.used--; len(s.slots) > small && len(s.slots) > slack*s.used {
+	s.used--
+	if len(s.slots) > small && len(s.slots) > slack*s.used {
 		t.resize(s, len(s.slots)/2)
 	}
 }

@@ -72,7 +72,8 @@ func (l *Late) Accept() (net.Conn, error) {
 		}
 		bound, err = l.listen(l.ctx, "tcp", l.addr)
 		l.mu.Lock()
-		if l.bound, l.err = bound, err; err == nil && l.ctx.Err() != nil {
+		l.bound, l.err = bound, err
+		if err == nil && l.ctx.Err() != nil {
 			bound.Close()
 		}
 		l.mu.Unlock()

@@ -127,7 +127,8 @@ func (b *Board) Retry(ctx context.Context, what string, try func() error) {
 		if ctx.Err() != nil {
 			return
 		}
-		if b.Report(what, err); err == nil {
+		b.Report(what, err)
+		if err == nil {
 			return
 		}
 		if wait.Pause(ctx, nil, b.Pause(what)) != nil {

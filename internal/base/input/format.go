@@ -12,7 +12,8 @@ func FormatBytes(n int64) string {
 	}
 	v, unit := float64(n), ""
 	for _, unit = range []string{"KiB", "MiB", "GiB", "TiB"} {
-		if v /= 1 << 10; v < 1000 {
+		v /= 1 << 10
+		if v < 1000 {
 			break
 		}
 	}

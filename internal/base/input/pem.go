@@ -53,7 +53,8 @@ func Blocks(raw []byte) ([]Block, error) {
 		}
 		before := escapedEnd.Replace(text[from:begin[0]])
 		before = strings.Trim(before[strings.LastIndex(before, "\n")+1:], " \t\u00a0\"'"+byteOrderMark)
-		if from = end[1]; before != "" && commentLine.MatchString(before) {
+		from = end[1]
+		if before != "" && commentLine.MatchString(before) {
 			continue
 		} else if before != "" {
 			return nil, fmt.Errorf("line %d has text before BEGIN", line)

@@ -177,7 +177,8 @@ type partWalk struct {
 // find returns the first wanted part that matches, and its path in the syntax of Go. It gives up at a cycle, which a
 // marshaler may have hidden from JSON.
 func (w *partWalk) find(v reflect.Value, r *route, depth int) (path string, part reflect.Value, found bool) {
-	if depth++; depth > maxSkipDepth {
+	depth++
+	if depth > maxSkipDepth {
 		w.cyclic = true
 	}
 	if r == nil || w.cyclic {

@@ -131,7 +131,8 @@ func (w *skipWalk) needsMarshalers() bool {
 const maxSkipDepth = 10_000
 
 func (w *skipWalk) walk(v reflect.Value, inMap bool, depth int) {
-	if depth++; depth > maxSkipDepth || !maySkip(v.Type(), v.CanAddr()) {
+	depth++
+	if depth > maxSkipDepth || !maySkip(v.Type(), v.CanAddr()) {
 		return
 	}
 	if !v.CanAddr() && skipsMarshaler(v.Type()) && v.CanInterface() {

@@ -60,7 +60,8 @@ func OffloadInTurn[T any](ctx, limit context.Context, p *Pool, slots Slots, fn f
 	}
 	if discard != nil {
 		go func() {
-			if <-done; err == nil {
+			<-done
+			if err == nil {
 				discard(value)
 			}
 		}()

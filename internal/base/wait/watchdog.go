@@ -46,7 +46,8 @@ func (w *Watchdog) ring() {
 	if w.left == 0 {
 		return
 	}
-	if w.left--; w.op.Progressed() {
+	w.left--
+	if w.op.Progressed() {
 		w.left = watchdogSteps
 	}
 	if w.left == 0 {

@@ -27,7 +27,8 @@ func Begin(log *slog.Logger, step string, total uint64) *Progress {
 
 // Add counts one row or entry.
 func (p *Progress) Add() {
-	if p.done++; p.done%64 == 0 && time.Since(p.last) >= progressEvery {
+	p.done++
+	if p.done%64 == 0 && time.Since(p.last) >= progressEvery {
 		p.report()
 	}
 }

@@ -98,7 +98,8 @@ func (r Rules) TooOld(since uint64) (old bool, err error) {
 	rows, size := 0, uint64(0)
 	err = scan(r.Batch, rulesKey(rowIndexSize, since+1), []byte{Space, rowIndexSize + 1}, false, func(k, v []byte) error {
 		f := fields{b: v}
-		if rows, size = rows+1, size+f.uvarint(); !f.done() {
+		rows, size = rows+1, size+f.uvarint()
+		if !f.done() {
 			return corrupt("invalid row %x", k)
 		}
 		if old = rows > maxIndexRows || size > maxIndexBytes; old {

@@ -40,7 +40,8 @@ func size(fs disk.FS, dir string) (n uint64, err error) {
 // conversion that needs n bytes. A file system that does not know its size always has room.
 func CheckSpace(fs disk.FS, dir string, n uint64) error {
 	du, err := fs.GetDiskUsage(dir)
-	if n += slack; err == nil && du.TotalBytes > 0 && du.AvailBytes < n {
+	n += slack
+	if err == nil && du.TotalBytes > 0 && du.AvailBytes < n {
 		return fmt.Errorf("%w: the conversion from format 0 needs %d bytes, but only %d are free in %s; free some space, or keep using the release that wrote the data",
 			syscall.ENOSPC, n, du.AvailBytes, dir)
 	}

@@ -144,7 +144,8 @@ func (t *Table) Set(l Lease) {
 		t.grantedKeys, t.grantedKeyBytes = t.grantedKeys+l.Keys, t.grantedKeyBytes+l.KeyBytes
 	}
 	p := pack(&l)
-	if t.rows.Set(l.ID, p); p.form == large {
+	t.rows.Set(l.ID, p)
+	if p.form == large {
 		t.large.Set(l.ID, l)
 	} else if i, ok := t.large.Find(l.ID); ok {
 		t.large.Remove(i)
@@ -177,7 +178,8 @@ func (t *Table) Start() Cursor { return Cursor{t.Len()} }
 func (t *Table) Walk(c *Cursor, n int) iter.Seq[Lease] {
 	return func(yield func(Lease) bool) {
 		for c.left = min(c.left, t.Len()); n > 0 && c.left > 0; n-- {
-			if c.left--; !yield(t.at(c.left)) {
+			c.left--
+			if !yield(t.at(c.left)) {
 				return
 			}
 		}

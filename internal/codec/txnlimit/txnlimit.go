@@ -72,7 +72,8 @@ func reachable(txn *kv.Txn) (s Set) {
 	}
 	for i := range txn.If {
 		if c := &txn.If[i]; c.Target != kv.TargetUnchanged {
-			if ranges(c.Range); c.Target == kv.TargetValue {
+			ranges(c.Range)
+			if c.Target == kv.TargetValue {
 				s |= Read
 			}
 		}
@@ -84,7 +85,8 @@ func reachable(txn *kv.Txn) (s Set) {
 				s |= reachable(op.Txn)
 				continue
 			}
-			if ranges(op.Range); op.ReturnPrev || opkind.OfStep(op.Kind).Reads && !op.CountOnly {
+			ranges(op.Range)
+			if op.ReturnPrev || opkind.OfStep(op.Kind).Reads && !op.CountOnly {
 				s |= Response
 			}
 			if op.Lease != 0 {

@@ -66,7 +66,8 @@ func (c *Newcomer) InSameEnvironment(own, theirs []ResolvedName, members []kv.Me
 		if m.Nonvoter || m.ID == c.ID && !renamed {
 			continue
 		}
-		if voters++; m.ID == c.ID || slices.ContainsFunc(theirs, func(r ResolvedName) bool { return slices.Contains(r.Members, m.ID) }) {
+		voters++
+		if m.ID == c.ID || slices.ContainsFunc(theirs, func(r ResolvedName) bool { return slices.Contains(r.Members, m.ID) }) {
 			named++
 		}
 	}

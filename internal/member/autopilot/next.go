@@ -184,7 +184,8 @@ func (r *decisionRound) discoverByName() Step {
 	case f.voters != nil:
 		return waitFor("%s are founding the cluster", peerlist.Format(f.voters...))
 	case unpromised && (r.Lineage == [16]byte{} || waited > r.timeout(timeouts.KeepPromise)):
-		if r.notes.promisedWith, r.notes.agreedSince = f.participants, (time.Time{}); f.ignoresUnreachable {
+		r.notes.promisedWith, r.notes.agreedSince = f.participants, (time.Time{})
+		if f.ignoresUnreachable {
 			// The unreachable addresses must be checked again in each round, so do not remember the participants.
 			r.notes.promisedWith = nil
 		}

@@ -82,7 +82,8 @@ type Plan struct {
 // Decide returns the plan for a situation.
 func Decide(s Situation) (p Plan) {
 	// raft's leader waits at least a tenth of the heartbeat timeout between heartbeats.
-	if p.Usual = (Timers{10 * s.HeartbeatInterval, s.ElectionTimeout}); s.Alone {
+	p.Usual = (Timers{10 * s.HeartbeatInterval, s.ElectionTimeout})
+	if s.Alone {
 		p.Usual = Timers{time.Second, time.Second} // raft's leader wakes up once per timeout, even without peers
 	}
 	p.Silence = p.Usual.Heartbeat + s.Allowance/2 // a heartbeat travels only one way

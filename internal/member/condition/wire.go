@@ -15,7 +15,8 @@ func (c *Condition) Encode(resp *peerpb.CompareResponse) {
 	if c.Grade != DiskFull {
 		resp.Problem = cmp.Or(resp.Why, resp.Dispute)
 	}
-	if resp.Recorded = c.Recorded.Encode(); c.Recorded.IsOpen() { // v0.2.0 does not read the record
+	resp.Recorded = c.Recorded.Encode()
+	if c.Recorded.IsOpen() { // v0.2.0 does not read the record
 		resp.Problem = cmp.Or(resp.Problem, "a dispute is open: "+c.Recorded.Text)
 	}
 }

@@ -148,7 +148,8 @@ func (c *confirmer) begin(voters []raft.Server) uint64 {
 			p.ctx, p.stop = context.WithCancel(c.node.cfg.Ctx)
 			c.peers[p.id] = p
 		}
-		if p.addr = string(v.Address); p.askers < most {
+		p.addr = string(v.Address)
+		if p.askers < most {
 			p.askers++
 			c.askers.Go(func() { c.ask(p) })
 		}

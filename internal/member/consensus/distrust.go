@@ -167,12 +167,14 @@ func (d *distrust) fault(r *LeaderReport) error {
 // lasts records the result of a probe that began at asked, and reports whether a fault has lasted.
 func (d *distrust) lasts(fault error, asked time.Time) bool {
 	if fault != nil {
-		if d.wellSince = (time.Time{}); d.faultySince.IsZero() {
+		d.wellSince = (time.Time{})
+		if d.faultySince.IsZero() {
 			d.faultySince = asked
 		}
 		return time.Since(d.faultySince) >= d.node.cfg.Busy.Allow(d.takes(timeouts.Distrust)<<d.doublings)
 	}
-	if d.faultySince = (time.Time{}); d.wellSince.IsZero() {
+	d.faultySince = (time.Time{})
+	if d.wellSince.IsZero() {
 		d.wellSince = asked
 	}
 	if time.Since(d.wellSince) >= d.takes(timeouts.Trust) {

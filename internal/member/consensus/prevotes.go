@@ -73,14 +73,16 @@ func (v *preVotes) supports(candidate vacancy.Report) bool {
 func (v *preVotes) ask(id string, term uint64, send func() (granted bool)) (granted bool, retry <-chan struct{}) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if retry = v.retry; v.decideLocked(term, nil).Yields {
+	retry = v.retry
+	if v.decideLocked(term, nil).Yields {
 		return false, retry
 	}
 	v.asking[id]++
 	v.mu.Unlock()
 	granted = send()
 	v.mu.Lock()
-	if v.asking[id]--; v.asking[id] == 0 {
+	v.asking[id]--
+	if v.asking[id] == 0 {
 		delete(v.asking, id)
 	}
 	granted = granted && !v.decideLocked(term, nil).Yields
@@ -106,7 +108,8 @@ func (t *watchedTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddres
 			t.note(id, err)
 			return err == nil && resp.Granted
 		})
-		if resp.Granted = granted; err != nil || granted || resp.Term > req.Term || !stands() || time.Since(began) > n.campaignTime() {
+		resp.Granted = granted
+		if err != nil || granted || resp.Term > req.Term || !stands() || time.Since(began) > n.campaignTime() {
 			return err
 		}
 		wait.Pause(n.cfg.Ctx, retry, pause/2+rand.N(pause))

@@ -17,7 +17,8 @@ func (w *leaderWatch) watchSilence() {
 	chance := rand.Float64()
 	plan := func(busy bool) campaign.Plan {
 		s := w.node.pace()
-		if s.Chance = chance; !busy {
+		s.Chance = chance
+		if !busy {
 			s.Allowance = 0
 		}
 		return campaign.Decide(s)

@@ -39,7 +39,8 @@ func (n *Node) retime() {
 		return
 	}
 	c.HeartbeatTimeout, c.ElectionTimeout = timers.Heartbeat, timers.Election
-	if n.reload(c); c.ElectionTimeout == campaign.Endless && n.Raft().State() == raft.Candidate {
+	n.reload(c)
+	if c.ElectionTimeout == campaign.Endless && n.Raft().State() == raft.Candidate {
 		n.wakeRaftLocked()
 	}
 }

@@ -183,7 +183,8 @@ func (c *Config) copyLog(old oldLog, dir string) (err error) {
 			return err
 		}
 		progress.Add()
-		if batch, bytes = append(batch, l), bytes+len(l.Data)+128; bytes < replayBytes && i < old.Last {
+		batch, bytes = append(batch, l), bytes+len(l.Data)+128
+		if bytes < replayBytes && i < old.Last {
 			continue
 		}
 		if err := out.StoreLogs(batch); err != nil || i == old.Last {

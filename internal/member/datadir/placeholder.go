@@ -87,7 +87,8 @@ func (d *Dir) checkGap() error {
 			return errors.Join(gap, err)
 		}
 		if s, err := d.placeholder(gap); err == nil {
-			if d.State = s; first <= s.State().Index+1 {
+			d.State = s
+			if first <= s.State().Index+1 {
 				return nil
 			}
 		}

@@ -45,7 +45,8 @@ func openSingle(fs disk.FS, dir string, lockTimeout time.Duration) (*stopped, er
 	}
 	members, err := d.roster()
 	if err == nil && !d.id.single(members) {
-		if err = ErrNotSingle; members.index == 0 && d.missing != nil { // the list of members was in the log
+		err = ErrNotSingle
+		if members.index == 0 && d.missing != nil { // the list of members was in the log
 			err = d.missing
 		}
 	}

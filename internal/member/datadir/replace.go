@@ -28,7 +28,8 @@ func (d *Dir) Receive(r io.Reader) (*store.Store, error) {
 	}
 	in, err := d.State.Receive(r)
 	//lint:ignore SA1019 replkv itself may use it
-	if d.intake.unfitted.Store(disk.Full(err)); err != nil {
+	d.intake.unfitted.Store(disk.Full(err))
+	if err != nil {
 		return nil, err
 	}
 	if in.Cluster != d.Identity.Cluster() {

@@ -43,7 +43,8 @@ func (r *Replay) Add(ctx context.Context, l *raft.Log) error {
 	if err != nil {
 		return err
 	}
-	if r.batch, r.bytes = append(r.batch, e), r.bytes+len(l.Data); r.bytes < replayBytes {
+	r.batch, r.bytes = append(r.batch, e), r.bytes+len(l.Data)
+	if r.bytes < replayBytes {
 		return nil
 	}
 	return r.Flush(ctx)

@@ -48,7 +48,8 @@ func readContents(l logReader, applied uint64, floor raftlog.FloorState, floorFo
 		return c, err
 	}
 	var entry raft.Log
-	if c.TermAt = floor.IndexTerm; floor.Index > applied && l.GetLog(floor.Index, &entry) == nil {
+	c.TermAt = floor.IndexTerm
+	if floor.Index > applied && l.GetLog(floor.Index, &entry) == nil {
 		c.TermAt = entry.Term
 	}
 	if stable, ok := l.(raft.StableStore); ok { // these fail for a key that does not exist

@@ -138,7 +138,8 @@ func (l *Lessor) Begin(term uint64, running clock.State) {
 	l.endLocked()
 	l.term, l.newest, l.ended = term, term, make(chan struct{})
 	l.leases, l.peak = make(map[kv.LeaseID]*entry), 0
-	if l.overdue = nil; l.hurries {
+	l.overdue = nil
+	if l.hurries {
 		l.overdue = make(chan struct{})
 	}
 	l.began = time.Now()

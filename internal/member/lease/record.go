@@ -53,7 +53,8 @@ func (l *Lessor) setRunsLocked(e *entry, runs bool) bool {
 	if e.Runs == runs {
 		return false
 	}
-	if e.Runs = runs; runs {
+	e.Runs = runs
+	if runs {
 		e.logged = 0
 		l.countRunningLocked(1)
 	} else {
@@ -89,7 +90,8 @@ func tickAfter(led, left time.Duration) time.Duration {
 func (l *Lessor) StartClock() {
 	l.lock()
 	defer l.unlock()
-	if l.clocked = true; l.term != 0 {
+	l.clocked = true
+	if l.term != 0 {
 		l.takeover.cursor = l.table.Start() // sets the idle timers again
 		l.signal()
 	}

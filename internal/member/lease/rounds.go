@@ -80,7 +80,8 @@ func (l *Lessor) next(now time.Time) (r round, idle time.Duration) {
 	}
 	if l.running > 0 {
 		until := l.tickLocked().Sub(now)
-		if r.due = r.due || until <= 0; idle < 0 || until < idle {
+		r.due = r.due || until <= 0
+		if idle < 0 || until < idle {
 			idle = until
 		}
 	}
@@ -151,7 +152,8 @@ func (l *Lessor) takeTimersLocked(q *queue, r *round, now time.Time) (idle time.
 				return 0
 			}
 			if l.postponeLocked(e, now) {
-				if postponed++; postponed == walkStep {
+				postponed++
+				if postponed == walkStep {
 					return 0
 				}
 				continue

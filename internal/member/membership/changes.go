@@ -344,7 +344,10 @@ func (m *members) keepsQuorum(ctx context.Context, table kv.Membership, added, r
 	for x, err := range wait.Each(others, func(x kv.Member) error { return m.upToDate(ctx, x) }) {
 		if err != nil {
 			down[x.ID] = err
-		} else if delete(awaited, x.ID); len(after)-len(awaited) > len(after)/2 && !awaited[added] {
+			continue
+		}
+		delete(awaited, x.ID)
+		if len(after)-len(awaited) > len(after)/2 && !awaited[added] {
 			cancel() // the others make no difference
 		}
 	}
@@ -362,7 +365,8 @@ func (m *members) keepsQuorum(ctx context.Context, table kv.Membership, added, r
 func (m *members) upToDate(ctx context.Context, x kv.Member) error {
 	err := m.reach(ctx, x)
 	for err == nil && !m.g.keepsUp(x.ID) {
-		if wait.Pause(ctx, nil, m.g.takes(timeouts.PollMemory)); ctx.Err() != nil {
+		wait.Pause(ctx, nil, m.g.takes(timeouts.PollMemory))
+		if ctx.Err() != nil {
 			err = errors.New("it has not caught up")
 		}
 	}
@@ -378,7 +382,8 @@ func (m *members) reach(ctx context.Context, x kv.Member) (first error) {
 			return err
 		}
 		first = cmp.Or(first, err)
-		if wait.Pause(ctx, nil, m.g.takes(timeouts.PollPeer)); ctx.Err() != nil {
+		wait.Pause(ctx, nil, m.g.takes(timeouts.PollPeer))
+		if ctx.Err() != nil {
 			return first
 		}
 	}

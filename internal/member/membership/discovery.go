@@ -50,7 +50,8 @@ func (s *discovery) round() {
 		}
 		if notes.Sees != s.notes.Sees || s.answers.Inquiry != nil {
 			s.g.standing.change(func(st *place.Standing) {
-				if st.Sees = notes.Sees; s.answers.Inquiry != nil {
+				st.Sees = notes.Sees
+				if s.answers.Inquiry != nil {
 					st.Suspected = notes.Suspected
 				}
 			})

@@ -175,7 +175,8 @@ func (e *environment) checkMove(id transport.Identity, how autopilot.ArrivalKind
 	case c.err == nil: // the address may belong to another environment by now
 		c = &moveCheck{err: fmt.Errorf("%s is at the address %s again, which has yet to be looked up", m.ID, m.Addr)}
 	}
-	if c.ended = (time.Time{}); e.moves == nil || len(e.moves) >= mostMoves {
+	c.ended = (time.Time{})
+	if e.moves == nil || len(e.moves) >= mostMoves {
 		e.moves = map[kv.Member]*moveCheck{}
 	}
 	e.moves[m] = c

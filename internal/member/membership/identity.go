@@ -109,7 +109,8 @@ func (g *Group) ask(id, addr string) (refusal error) {
 	ctx, cancel := context.WithTimeout(g.cfg.Ctx, g.patience())
 	defer cancel()
 	_, _, err := g.cfg.Peers.Confirm(ctx, id, addr, g.cfg.Node.Raft().CurrentTerm())
-	if g.Reached(id, err); refusesDirectory(transport.RefusedAs(err)) {
+	g.Reached(id, err)
+	if refusesDirectory(transport.RefusedAs(err)) {
 		return transport.RefusedAs(err)
 	}
 	return nil

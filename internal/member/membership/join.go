@@ -147,7 +147,8 @@ func (s *discovery) rejoin(peers []autopilot.PeerInfo) {
 		}
 		var from transport.Identity
 		var resp *peerpb.JoinResponse
-		if from, resp, err = g.askToJoin(p.At, req); g.cfg.Ctx.Err() != nil {
+		from, resp, err = g.askToJoin(p.At, req)
+		if g.cfg.Ctx.Err() != nil {
 			return
 		}
 		switch {

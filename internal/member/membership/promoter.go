@@ -45,7 +45,8 @@ func (s *promoter) run() {
 		case <-s.g.stir:
 		}
 		clear(s.failed)
-		if s.round(); s.g.cfg.Ctx.Err() != nil {
+		s.round()
+		if s.g.cfg.Ctx.Err() != nil {
 			return
 		}
 		for _, what := range []string{notPromoted, notMoved, notReplaced, notKept} {
@@ -103,7 +104,8 @@ func (s *promoter) make(table kv.Membership, c place.Change) {
 			done = map[string]string{notKept: "promoted a spare", notReplaced: "promoted a spare to replace a silent voter", notPromoted: "member has caught up and is now a voter"}[what]
 			after, err = m.promote(ctx, table, c.ID)
 		case place.Demote:
-			if done = "made a voter a spare"; c.ID == s.g.cfg.ID {
+			done = "made a voter a spare"
+			if c.ID == s.g.cfg.ID {
 				done, err = "handed over the leadership, to become a spare", m.transfer(ctx, table, "")
 			} else {
 				after, err = m.demote(ctx, table, c.ID)

@@ -42,7 +42,8 @@ const notLocated = "this member does not know its own address yet"
 func (s *discovery) lookUp() {
 	g, name := s.g, new(autopilot.ResolvedJoin)
 	s.answers.Resolved = name
-	if name.Addrs, name.Err = g.environment.lookUp(g.cfg.Ctx); g.Addr() != "" {
+	name.Addrs, name.Err = g.environment.lookUp(g.cfg.Ctx)
+	if g.Addr() != "" {
 		return
 	}
 	own, ok := g.cfg.Names.Own(name.Addrs)

@@ -75,7 +75,8 @@ func (s *discovery) startRestore() {
 func (s *discovery) checkRestore() {
 	select {
 	case s.restore.state = <-s.restore.result:
-		if s.answers.Restore = autopilot.RestoreHasData; s.restore.state == nil {
+		s.answers.Restore = autopilot.RestoreHasData
+		if s.restore.state == nil {
 			s.answers.Restore = autopilot.RestoreFoundNothing
 			s.endRestore()
 		}

@@ -141,7 +141,8 @@ func directories(self string, own [16]byte, table []kv.Member, recorded func(id 
 			ids = append(ids, id)
 		}
 		if !m.Nonvoter {
-			if voters++; id != ([16]byte{}) {
+			voters++
+			if id != ([16]byte{}) {
 				known++
 			}
 		}

@@ -41,7 +41,8 @@ func (g *Group) OpenSession(ctx context.Context) (id command.SessionID, err erro
 			continue
 		}
 		err = openingError(g.cfg.ID, res)
-		if g.cfg.Failing.Report("could not open a session for writes", err); err == nil {
+		g.cfg.Failing.Report("could not open a session for writes", err)
+		if err == nil {
 			return id, g.AwaitVoters(ctx)
 		}
 		if refusesDirectory(err) {

@@ -52,7 +52,8 @@ func (g *Group) rows(table kv.Membership) autopilot.Table {
 		r.Zone, r.Healthy, r.Stopping, r.Failing = p.Condition.Zone, p.Condition.Grade.MayBePromoted(), p.Stopping, p.Err != nil
 		r.DiskFull = p.Full
 		r.Unready, r.Behind, r.Gone = g.members.lacks(m.ID), !p.KeepsUp(now, g.patience()), p.Silent(now, g.allows(timeouts.Gone))
-		if r.Silent = r.Gone && p.Silent(now, g.cfg.ReplaceAfter); manages {
+		r.Silent = r.Gone && p.Silent(now, g.cfg.ReplaceAfter)
+		if manages {
 			r.Silent = r.Gone && p.Unreached(now, g.settings.ReplaceAfter)
 			r.Lagging = !r.Gone && p.Lags(now, g.settings.ReplaceAfter+timeouts.Steady.Of(g.cfg.Busy.Allowance()))
 		}

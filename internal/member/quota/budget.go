@@ -61,7 +61,8 @@ func (b *budget) measured(disk datadir.Supply, released int64, peers int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.tight.Store(disk.Total > 0 && disk.Free < disk.Reserve+ample || b.limit.active.Load())
-	if b.disk, b.seen, b.peers = disk, released, int64(peers); disk.Free >= disk.Reserve {
+	b.disk, b.seen, b.peers = disk, released, int64(peers)
+	if disk.Free >= disk.Reserve {
 		b.deep = 0
 	}
 	if b.changed != nil {
@@ -115,7 +116,8 @@ func (b *budget) claimLocked(c *Claim, n need) (ok bool, retry <-chan struct{}) 
 	fits, deep := b.fits(b.disk.Free-c.bytes-(1+b.peers)*(b.claimed-b.seen-c.bytes), n.bytes, !n.grows)
 	onPeers, onPeersLater := b.limit.fits(c, n)
 	if fits && onPeers {
-		if b.addLocked(c, n); deep {
+		b.addLocked(c, n)
+		if deep {
 			b.deep, c.deep = b.deep+n.bytes, true
 		}
 		return true, nil
@@ -174,7 +176,8 @@ func (b *budget) fits(free, bytes int64, deletes bool) (fits, deep bool) {
 func (b *budget) release(c Claim, revision kv.Revision) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.released += c.bytes; c.deep {
+	b.released += c.bytes
+	if c.deep {
 		b.deepUntil = max(b.deepUntil, revision)
 	}
 }

@@ -68,7 +68,8 @@ func (q *Quota) measureDisk() bool {
 		r.Free -= q.cfg.Dir.BallastBytes() - ballast
 		q.budget.measured(r.Supply, released, q.peers())
 	}(q.cfg.Dir.BallastBytes())
-	if q.step.Store(margin.Step(r.Total)); r.Free < r.Reserve+r.Reserve/2 {
+	q.step.Store(margin.Step(r.Total))
+	if r.Free < r.Reserve+r.Reserve/2 {
 		q.trimming.Ask()
 	}
 	q.pace = measureEvery

@@ -61,7 +61,8 @@ func (r report) hopeless() bool { return r.room == noRoom || r.at.Sub(r.useful) 
 func (p *peerReports) recent() map[string]report {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if maps.DeleteFunc(p.latest, func(_ string, r report) bool { return time.Since(r.at) >= wordLasts }); len(p.latest) == 0 {
+	maps.DeleteFunc(p.latest, func(_ string, r report) bool { return time.Since(r.at) >= wordLasts })
+	if len(p.latest) == 0 {
 		return nil
 	}
 	return maps.Clone(p.latest)
@@ -79,7 +80,8 @@ func (q *Quota) HearOwnRoom(id string, room uint64) {
 		return
 	}
 	r := q.reports.latest[id]
-	if r.room, r.at = room, time.Now(); room >= uselessRoom || r.useful.IsZero() {
+	r.room, r.at = room, time.Now()
+	if room >= uselessRoom || r.useful.IsZero() {
 		r.useful = r.at
 	}
 	q.reports.latest[id] = r
@@ -117,7 +119,8 @@ func (q *Quota) gatherRooms() {
 		}
 	}
 	least := leastRoom(ofVoters, absent, q.DiskFull())
-	if q.leastRoom.Store(least); least == own { // the budget knows this member's own disk better
+	q.leastRoom.Store(least)
+	if least == own { // the budget knows this member's own disk better
 		least = 0
 	}
 	q.HearLeastRoom(least)

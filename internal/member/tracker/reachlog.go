@@ -73,7 +73,8 @@ func (n *Table) excuse(x *Peer) time.Duration {
 	if time.Since(l.firstSurprise) > startTime {
 		l.surprises, l.firstSurprise = 0, time.Now()
 	}
-	if l.surprises++; l.surprises > mostSurprises {
+	l.surprises++
+	if l.surprises > mostSurprises {
 		return 0
 	}
 	return 2 * n.timeout

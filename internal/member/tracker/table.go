@@ -160,7 +160,8 @@ func (n *Table) Runs(id string, r transport.Release) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	x := n.of(id)
-	if x.Release = r; x.Err != nil {
+	x.Release = r
+	if x.Err != nil {
 		x.Called = time.Now()
 	}
 }

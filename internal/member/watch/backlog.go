@@ -70,7 +70,8 @@ func (b *backlog) open(p *page, changes []kv.Change) {
 		return
 	}
 	b.hold(p, changes[0])
-	if changes[0] = (kv.Change{}); len(changes) == 1 {
+	changes[0] = (kv.Change{})
+	if len(changes) == 1 {
 		return
 	}
 	p.rest = changes[1:]
@@ -90,7 +91,8 @@ func (b *backlog) open(p *page, changes []kv.Change) {
 // hold replaces p's current change.
 func (b *backlog) hold(p *page, c kv.Change) {
 	b.loans.end(p.loan)
-	if p.current, p.loan = c, nil; p.lends {
+	p.current, p.loan = c, nil
+	if p.lends {
 		p.loan = b.loans.take(&p.current)
 	}
 }
@@ -103,7 +105,8 @@ func (b *backlog) advance(p *page) bool {
 		next, p.rest[0] = p.rest[0], kv.Change{}
 		size := sizeOf(&next)
 		p.rest, p.size, b.bytes = p.rest[1:], p.size-size, b.bytes-size
-		if b.pages.MoveToFront(p.place); len(p.rest) == 0 {
+		b.pages.MoveToFront(p.place)
+		if len(p.rest) == 0 {
 			b.removeLocked(p)
 		}
 	}

@@ -63,7 +63,8 @@ func (l *loans) end(one *loan) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if one.users--; one.users == 0 {
+	one.users--
+	if one.users == 0 {
 		delete(l.of, one.key)
 	}
 }

@@ -91,7 +91,8 @@ func (x *ranges) remove(w *Watcher) {
 		return
 	}
 	all[w.slot], all[last].slot = all[last], w.slot
-	if all[last] = nil; last == 0 {
+	all[last] = nil
+	if last == 0 {
 		delete(x.exact, key)
 	} else {
 		x.exact[key] = all[:last]

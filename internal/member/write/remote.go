@@ -183,7 +183,8 @@ func (w *Writer) result(ctx context.Context, x *session.RemoteWrite, r *command.
 		out.Txn, out.Err = TxnResult(*r, err)
 		out.Revision = out.Txn.Revision
 	case command.Add:
-		if out.Err = err; err == nil {
+		out.Err = err
+		if err == nil {
 			out.Sum, out.Revision = r.Sum(), kv.Revision(r.Revision)
 		}
 	default:

@@ -169,7 +169,8 @@ func (t tracking) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 	g.expiring.use(rights)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.conns[c] = true; len(g.conns) == 1 {
+	g.conns[c] = true
+	if len(g.conns) == 1 {
 		select {
 		case g.first <- struct{}{}:
 		default:

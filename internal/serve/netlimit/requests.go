@@ -125,7 +125,8 @@ func (l *Listener) judge() {
 	var first *conn
 	for c := range l.conns {
 		own := c.unfinished.size()
-		if all.total += own; own > all.most {
+		all.total += own
+		if own > all.most {
 			first, all.most = c, own
 		}
 	}
@@ -133,7 +134,8 @@ func (l *Listener) judge() {
 	var stuck *conn
 	for c := range l.conns {
 		own := c.unfinished.size()
-		if c.excused = min(c.excused, own); c.resumed.Load() != nil && now-c.pausedAt > int64(longestPause) {
+		c.excused = min(c.excused, own)
+		if c.resumed.Load() != nil && now-c.pausedAt > int64(longestPause) {
 			c.excused = own
 		}
 		waits := c != first && all.waits(own, c.excused)
@@ -141,14 +143,16 @@ func (l *Listener) judge() {
 			c.grew.Store(now) // it gets all of silentAfter afterwards
 		}
 		waits = waits || c != first && clientsWait && all.exceeds(own) && !c.peer.Load()
-		if c.pauseLocked(waits); !waits && all.exceeds(own) && now-c.grew.Load() > int64(silentAfter) {
+		c.pauseLocked(waits)
+		if !waits && all.exceeds(own) && now-c.grew.Load() > int64(silentAfter) {
 			stuck = c
 		}
 	}
 	if !all.crowded() || !l.crowded {
 		l.roomy = now
 	}
-	if l.crowded = all.crowded(); stuck == nil && now-l.roomy > int64(crowdedFor) {
+	l.crowded = all.crowded()
+	if stuck == nil && now-l.roomy > int64(crowdedFor) {
 		stuck = first
 	}
 	if all.total > maxUnfinished && l.again == nil {

@@ -37,7 +37,8 @@ func (b bulk) Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) iter.
 	return func(yield func(kv.Item, error) bool) {
 		n := 0
 		for item, err := range items {
-			if n++; n == audit.ManyKeys {
+			n++
+			if n == audit.ManyKeys {
 				b.read(ctx, "Scan", r)
 			}
 			if !yield(item, err) {

@@ -31,7 +31,8 @@ func New(meta Metadata, found map[string]*TimelineObjects) *Catalog {
 func (c *Catalog) LinkTimelines() {
 	c.Timelines = nil
 	for _, t := range c.Listed {
-		if t.ParentPlan = nil; t.NewestObject() != nil {
+		t.ParentPlan = nil
+		if t.NewestObject() != nil {
 			c.Timelines = append(c.Timelines, t)
 		}
 	}

@@ -83,7 +83,8 @@ func (b BasePolicy) BaseDue(meta Metadata, p *Plan) bool {
 			return true
 		}
 		for _, o := range stage.Chunks {
-			if cost += max(o.Size, b.MinChunkCost); o.Key != b.Key {
+			cost += max(o.Size, b.MinChunkCost)
+			if o.Key != b.Key {
 				return true
 			}
 		}

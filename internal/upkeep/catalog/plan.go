@@ -76,7 +76,8 @@ func (s *RestorableRange) planUntil(t *TimelineObjects, usable, done func(*Objec
 			break
 		}
 		if o.Index > p.Index {
-			if p.Chunks, p.Index = append(p.Chunks, o), o.Index; done(o) {
+			p.Chunks, p.Index = append(p.Chunks, o), o.Index
+			if done(o) {
 				break
 			}
 		}

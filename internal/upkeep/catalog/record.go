@@ -101,7 +101,8 @@ func IdentityHash(id [16]byte) string { return ShortHash("witness", id) } // "wi
 
 // Encode returns the record as JSON. It also sets c.Name to the object's name, which ends with a hash of that JSON.
 func (c *OwnerRecord) Encode() ([]byte, error) {
-	if c.Version = max(c.Version, PlainLayout); c.Origin.HasBranchPoint() {
+	c.Version = max(c.Version, PlainLayout)
+	if c.Origin.HasBranchPoint() {
 		c.Version = max(c.Version, BranchPointLayout)
 	}
 	content, err := json.Marshal(c)

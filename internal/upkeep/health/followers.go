@@ -56,7 +56,8 @@ func (l *Leading) Report() (problem Problem, down []string) {
 		problem = cmp.Or(problem, Problem{Kind: ProblemOneZone, Text: fmt.Sprintf("%s: %q", oneZone, l.CrowdedZone)})
 	}
 	room := l.roomProblem(down)
-	switch problem = cmp.Or(problem, lagging); {
+	problem = cmp.Or(problem, lagging)
+	switch {
 	case room.Text != "":
 		problem = room
 	case l.Damaged:

@@ -43,7 +43,8 @@ func (p Problem) WithKind() Problem {
 	case p.Kind != 0 || p.Text == "":
 	case room:
 		_, p.Member, _ = strings.Cut(before, "member ")
-		if p.Kind = ProblemNoRoom; strings.HasPrefix(p.Text, fewStore) {
+		p.Kind = ProblemNoRoom
+		if strings.HasPrefix(p.Text, fewStore) {
 			p.Kind = ProblemFewStore
 		}
 	case strings.HasPrefix(p.Text, fewVoters):

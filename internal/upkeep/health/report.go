@@ -80,7 +80,8 @@ func (s *Survey) unanswered() (summary, next string, topic Topic) {
 		why = append(why, addr+": "+s.Failures[addr].Text)
 		kinds[s.Failures[addr].Kind] = true
 	}
-	switch topic = TopicSecret; {
+	topic = TopicSecret
+	switch {
 	case kinds[dial.OtherSecret]:
 		next = "give the cluster's secret with " + s.GiveSecret
 	case kinds[dial.RefusedCertificate]:
@@ -117,7 +118,8 @@ func (c *cluster) report(r *Report, table *replkvv1.StatusResponse) {
 	var voters Voters
 	for _, m := range table.GetMembers() {
 		row := c.row(m, peers[m.GetId()], r)
-		if r.Members = append(r.Members, row); row.Voter {
+		r.Members = append(r.Members, row)
+		if row.Voter {
 			voters.Add(row.Up)
 		}
 	}
@@ -193,7 +195,8 @@ func (r *Report) serving(v Voters, managed bool, either func(replkv, etcd string
 			refused, worst = "; "+m.Problem, m
 		}
 	}
-	switch r.Health = ClusterDegraded; {
+	r.Health = ClusterDegraded
+	switch {
 	case v.Up < v.All && storing != v:
 		r.Summary = fmt.Sprintf("%v, but only %d can store entries, %s%s", v, storing.Up, storing.Losses("it"), refused)
 	case v.Up < v.All:

@@ -80,7 +80,8 @@ const (
 // Judge returns a member's verdict.
 func Judge(f *Facts) Verdict {
 	v := worst(f)
-	if v.Advice = advice(v.Cause, f); len(f.Kept) > 0 && (v.Cause != CauseDamage || f.Shortage.Lacks == "") { // forOwnRoom names them
+	v.Advice = advice(v.Cause, f)
+	if len(f.Kept) > 0 && (v.Cause != CauseDamage || f.Shortage.Lacks == "") { // forOwnRoom names them
 		if v.Advice != "" {
 			v.Advice += "; also, "
 		}

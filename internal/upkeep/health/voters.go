@@ -7,7 +7,8 @@ type Voters struct{ All, Up int }
 
 // Add counts a voter.
 func (v *Voters) Add(up bool) {
-	if v.All++; up {
+	v.All++
+	if up {
 		v.Up++
 	}
 }

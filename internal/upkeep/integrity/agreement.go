@@ -31,7 +31,8 @@ func newAgreement(first *round) *agreement {
 // add takes in a round, which may be the first.
 func (a *agreement) add(r *round) {
 	a.unknown, a.own = cmp.Or(a.unknown, r.unknown), a.own && r.own.unknown == nil
-	if a.allVoters = a.allVoters && a.own && !lacksVoter(r.answers, r.absent); len(r.votes) == 0 {
+	a.allVoters = a.allVoters && a.own && !lacksVoter(r.answers, r.absent)
+	if len(r.votes) == 0 {
 		return // nobody was asked
 	}
 	var members []condition.Vote
@@ -86,7 +87,8 @@ func (c *comparer) agreed(ctx context.Context, generation uint64, why purpose, a
 	open := openDispute(c.cfg.Dir.Dispute())
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.dataUnknown = a.unknown; a.unknown != "" {
+	c.dataUnknown = a.unknown
+	if a.unknown != "" {
 		c.cfg.Logger.Warn("could not compare the data of all members; their state is unknown", "why", a.unknown)
 	} else if open == nil {
 		c.status.DataAgreed, c.repeats = time.Now(), repeats{}

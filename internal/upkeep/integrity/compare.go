@@ -111,7 +111,8 @@ func (c *comparer) dispute() error {
 // run compares the chains, and follows up on findings, until ctx is done. It adds comparisons of the data to tasks.
 func (c *comparer) run(ctx context.Context, tasks *sync.WaitGroup) {
 	for pause := timeouts.Multiple(1); ; {
-		if wait.Pause(ctx, c.hurry, c.cfg.takes(pause)); ctx.Err() != nil {
+		wait.Pause(ctx, c.hurry, c.cfg.takes(pause))
+		if ctx.Err() != nil {
 			return
 		}
 		generation := c.cfg.FSM.Generation()
@@ -123,7 +124,8 @@ func (c *comparer) run(ctx context.Context, tasks *sync.WaitGroup) {
 		c.mu.Lock()
 		awaited := c.trial.awaited(c.cfg.ElectionTimeout)
 		c.mu.Unlock()
-		if pause = timeouts.CompareChains; awaited || r.problem != "" || c.report().Difference != nil {
+		pause = timeouts.CompareChains
+		if awaited || r.problem != "" || c.report().Difference != nil {
 			pause = 1
 		}
 	}
@@ -134,7 +136,8 @@ func (c *comparer) compareChains(ctx context.Context) *round {
 	c.cfg.hear(r.peers())
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.chainUnknown, c.status.Others = r.unknown, r.problem; r.agreed() {
+	c.chainUnknown, c.status.Others = r.unknown, r.problem
+	if r.agreed() {
 		c.status.Agreed = time.Now()
 	}
 	return r

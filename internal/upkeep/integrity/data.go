@@ -125,7 +125,8 @@ func (c *comparer) compareItems(ctx context.Context, w *itemWalk) *round {
 		if !ok || r.difference != nil || c.unfit(w.pastDamage, r) != nil || r.own.unknown != nil && !r.own.damaged() {
 			return r
 		}
-		if items += slice.own.items; w.counts {
+		items += slice.own.items
+		if w.counts {
 			c.mu.Lock()
 			c.status.Items = int64(items)
 			c.mu.Unlock()
@@ -135,7 +136,8 @@ func (c *comparer) compareItems(ctx context.Context, w *itemWalk) *round {
 			return r
 		}
 		busy := float64(c.cfg.Dir.State.State().Revision-revision) > busyRevisions*time.Since(began).Seconds()
-		if c.rest(ctx, w, slice, busy); ctx.Err() != nil {
+		c.rest(ctx, w, slice, busy)
+		if ctx.Err() != nil {
 			return r
 		}
 	}
@@ -191,7 +193,8 @@ func (c *comparer) narrow(ctx context.Context, w *itemWalk, r *round, from, to s
 		parts = [][2]string{{from, middle}, {middle, to}}
 	}
 	for _, p := range parts {
-		if w.narrowings++; w.narrowings > mostNarrowings || ctx.Err() != nil {
+		w.narrowings++
+		if w.narrowings > mostNarrowings || ctx.Err() != nil {
 			break
 		}
 		req := sameSubject(r.req)

@@ -40,7 +40,8 @@ func (c *comparer) learn(d condition.Dispute) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.repeats = (repeats{}); d.Stage == condition.Accepted {
+	c.repeats = (repeats{})
+	if d.Stage == condition.Accepted {
 		maps.DeleteFunc(c.differences, func(_ peerpb.Subject, d *difference) bool { return d.disputed })
 	}
 	return err

@@ -119,7 +119,8 @@ func (k *Keeper) awaitRaft(ctx context.Context, index uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, k.cfg.allows(timeouts.ReachIndex))
 	defer cancel()
 	for k.cfg.Node.Dispatched() < index {
-		if wait.Retry(ctx, nil); ctx.Err() != nil {
+		wait.Retry(ctx, nil)
+		if ctx.Err() != nil {
 			return fmt.Errorf("this member has not learned that entry %d is committed", index)
 		}
 	}
@@ -138,7 +139,8 @@ type pinningReader struct {
 
 func (r *pinningReader) Read(p []byte) (int, error) {
 	n, err := r.Reader.Read(p)
-	if r.bytes += int64(n); n > 0 {
+	r.bytes += int64(n)
+	if n > 0 {
 		r.arrivedAt = time.Now()
 	}
 	if err != nil && err != io.EOF {

@@ -182,7 +182,8 @@ func (c *Config) allows(n timeouts.Multiple) time.Duration {
 func (c *Config) hear(peers []condition.Peer) {
 	err := c.Dir.MergeDispute(condition.Dispute{}) // repeats a write that has failed
 	for _, p := range peers {
-		if err = errors.Join(err, c.Dir.HearSources(p.ID, p.Sources)); p.Dispute != nil {
+		err = errors.Join(err, c.Dir.HearSources(p.ID, p.Sources))
+		if p.Dispute != nil {
 			err = errors.Join(err, c.Dir.HearDispute())
 		}
 	}

@@ -99,7 +99,8 @@ func (k *Keeper) repair(ctx context.Context) error {
 		s := k.situation(&e)
 		if s.Grade.MaySend() && !s.LogDamaged {
 			k.update(func(s *RepairStatus) { s.Err = nil })
-			if e = (episode{generation: e.generation, handOvers: e.handOvers}); s.Grade.MayLead() || !s.Leads {
+			e = (episode{generation: e.generation, handOvers: e.handOvers})
+			if s.Grade.MayLead() || !s.Leads {
 				continue
 			}
 		} else if !e.reported {
@@ -133,7 +134,8 @@ func (k *Keeper) repair(ctx context.Context) error {
 // situation returns what this member knows without asking its peers.
 func (k *Keeper) situation(e *episode) *condition.Situation {
 	s := &condition.Situation{Condition: k.condition(), LogDamaged: k.cfg.Dir.LogDamage() != nil, Trusted: e.trusted}
-	if s.Leader, _, s.Leads = k.cfg.Node.Leader(); s.Grade == condition.Outvoted {
+	s.Leader, _, s.Leads = k.cfg.Node.Leader()
+	if s.Grade == condition.Outvoted {
 		s.Trusted = k.cfg.Dir.Majority()
 	}
 	return s
@@ -246,7 +248,8 @@ func (k *Keeper) dropLog(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("wait for a new log entry: %w", err)
 	}
-	if wait.Pause(ctx, nil, k.cfg.takes(timeouts.LogGrace)); ctx.Err() != nil {
+	wait.Pause(ctx, nil, k.cfg.takes(timeouts.LogGrace))
+	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
 	return cmp.Or(k.cfg.Dir.DropDamagedLog(), k.cfg.Dir.LogDamage())

@@ -144,7 +144,8 @@ func (c *comparer) ask(ctx context.Context, req *peerpb.CompareRequest, skip []s
 }
 
 func (a *answer) hear(resp *peerpb.CompareResponse, err error) {
-	if a.Err, a.unknown = err, err; err != nil {
+	a.Err, a.unknown = err, err
+	if err != nil {
 		return
 	}
 	a.Condition, a.problem, a.idle = condition.Decode(resp), resp.GetProblem(), resp.GetIdle()

@@ -106,10 +106,12 @@ func (s *scrubber) run(ctx context.Context) {
 		case result = <-s.requests:
 		}
 		err := s.scrub(ctx)
-		if result <- err; ctx.Err() != nil {
+		result <- err
+		if ctx.Err() != nil {
 			return
 		}
-		if delay = nextScrub(s.cfg.ScrubInterval, err); finished(err) {
+		delay = nextScrub(s.cfg.ScrubInterval, err)
+		if finished(err) {
 			err = nil
 		}
 		s.cfg.Failing.Report("could not finish a scrub", err)

@@ -138,7 +138,8 @@ func Listed(ctx context.Context, s kv.KV, indexPrefix string) (all []Index, err 
 		if !listed.Ready {
 			var state entry
 			err := readJSON(ctx, s, indexPrefix+"state/"+x.Name, &state)
-			if x.State = "incomplete"; state.Built && state.Added == listed.Added {
+			x.State = "incomplete"
+			if state.Built && state.Added == listed.Added {
 				x.State = "lagging"
 			}
 			if err == nil {

@@ -65,7 +65,8 @@ func (w *writer) startBase(ctx context.Context) {
 		var added *catalog.Object
 		defer func() { // deferred, because a failure of the raft log ends the goroutine early
 			cancel()
-			if done <- added; added != nil {
+			done <- added
+			if added != nil {
 				w.wakeUp()
 			}
 		}()

@@ -200,7 +200,8 @@ func (d *download) Read(p []byte) (int, error) {
 		if err == nil || err == io.EOF {
 			return n, err
 		}
-		switch err = d.end(err); {
+		err = d.end(err)
+		switch {
 		case n > 0:
 			return n, nil
 		case attempt == getAttempts || d.ctx.Err() != nil || errors.Is(err, fs.ErrNotExist):

@@ -103,8 +103,10 @@ func (w *writer) verifyWholePlan(ctx context.Context) error {
 	}
 	lost := p == nil || p.Index < w.plan.Index || p.FirstStage().Base.Index < w.plan.FirstStage().Base.Index
 	if !lost {
-		for w.setPlan(p); len(w.unlisted) > 0 && w.unlisted[0].Index <= p.Index; w.unlisted = w.unlisted[1:] {
+		w.setPlan(p)
+		for len(w.unlisted) > 0 && w.unlisted[0].Index <= p.Index {
 			w.publishProgress(w.unlisted[0].boundary)
+			w.unlisted = w.unlisted[1:]
 		}
 	}
 	if lost || w.listingOverdue() {
@@ -115,7 +117,8 @@ func (w *writer) verifyWholePlan(ctx context.Context) error {
 	}
 	w.publishCatalog(c)
 	w.update(func(*archive.Status) {
-		if w.verified, w.verifiedIndex, w.verifyCount = w.archived, p.Index, w.verifyCount+1; p.HasSuspectBase() {
+		w.verified, w.verifiedIndex, w.verifyCount = w.archived, p.Index, w.verifyCount+1
+		if p.HasSuspectBase() {
 			w.verified = chunkBoundary{}
 		}
 	})

@@ -130,7 +130,8 @@ func (c *chunkReader) readChecked(n int) ([]byte, error) {
 	}
 	want := c.sum
 	got, err := c.read(4)
-	if c.sum = want; err == nil && binary.BigEndian.Uint32(got) != want {
+	c.sum = want
+	if err == nil && binary.BigEndian.Uint32(got) != want {
 		err = fmt.Errorf("%w: checksum mismatch", kv.ErrCorrupt)
 	}
 	return b, err

@@ -151,7 +151,8 @@ func (w *writer) claimEmptyTimeline(ctx context.Context, meta catalog.Metadata, 
 	}
 	err := w.storeOwnerRecord(ctx, *c)
 	own := w.record
-	if w.record = nil; err != nil || len(meta.RecordsWithIdentity(identities)) > 0 || c.Timeline == w.restoredTimelineName(c.Origin) {
+	w.record = nil
+	if err != nil || len(meta.RecordsWithIdentity(identities)) > 0 || c.Timeline == w.restoredTimelineName(c.Origin) {
 		return own, err
 	}
 	for began, pause := time.Now(), 100*time.Millisecond; ; pause = min(2*pause, time.Second) {
@@ -199,7 +200,8 @@ func (w *writer) storeOwnerRecord(ctx context.Context, c catalog.OwnerRecord) er
 	// Only the members that were restored know the origin, so keep the one that is already recorded.
 	c.Term, c.IdentityHashes, c.Origin = w.term, w.identityHashes(), cmp.Or(c.Origin, w.loadRestoreRecord().Origin)
 	c.Retention, c.Version, c.Index, c.Fingerprint = w.retention(c.Retention), layoutFor(st.Format()), 0, 0
-	if c.RevisionBound = datadir.ReachOf(st); c.Origin.HasBranchPoint() {
+	c.RevisionBound = datadir.ReachOf(st)
+	if c.Origin.HasBranchPoint() {
 		c.ClusterID, c.FirstRevision = cluster[:], kv.Revision(hidden.Of(&st).FirstRevision)
 	}
 	if entry := new(raft.Log); w.cfg.Log.GetLog(st.Index, entry) == nil {

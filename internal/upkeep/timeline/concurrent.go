@@ -139,7 +139,8 @@ func (u *Uploader) markConcurrentWriters(ctx context.Context, meta catalog.Metad
 	meta.ConcurrentWriters = maps.Clone(meta.ConcurrentWriters)
 	for _, name := range others {
 		if p := catalog.PairOf(own, name); !meta.ConcurrentWriters[p] && !meta.Retired[name] && !meta.Retired[own] {
-			if meta.ConcurrentWriters[p] = true; err == nil {
+			meta.ConcurrentWriters[p] = true
+			if err == nil {
 				u.cfg.Logger.Warn("another cluster writes into the archive", "timeline", own, "rival", name)
 				err = u.bucket.putBytes(ctx, p.ConcurrentMarkerName(), catalog.MarkerContent)
 			}

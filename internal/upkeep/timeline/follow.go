@@ -145,7 +145,8 @@ func (f *followerMonitor) pollArchive(ctx context.Context, reviews bool) (end ar
 		}
 	}
 	pause := maxPruneInterval
-	if f.updateHealth(own, p); f.needsRecheck() {
+	f.updateHealth(own, p)
+	if f.needsRecheck() {
 		f.recheckSince = cmp.Or(f.recheckSince, time.Now())
 		if x == nil && !f.wasUnreliable {
 			// Only the leader can tell whether the first base backup is still missing, or this member is configured with

@@ -37,7 +37,8 @@ func (u *Uploader) updateHealth(own *catalog.OwnerRecord, p *catalog.Plan) {
 		u.decryption.require(p.Objects(), true)
 	}
 	u.update(func(*archive.Status) {
-		if u.unreliable = p.CheckReliable(); p != nil && p.FirstStage().Base.Index > u.saved.SuspectUpTo {
+		u.unreliable = p.CheckReliable()
+		if p != nil && p.FirstStage().Base.Index > u.saved.SuspectUpTo {
 			u.saved.SuspectUpTo = 0
 		}
 		u.graceUntil = time.Time{}

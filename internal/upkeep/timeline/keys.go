@@ -79,7 +79,8 @@ func (k *decryptionCheck) decryptSamples(ctx context.Context) (failed error) {
 			_, err := io.ReadFull(r, make([]byte, 1))
 			return err
 		})
-		if failed = errors.Join(failed, err); err == nil {
+		failed = errors.Join(failed, err)
+		if err == nil {
 			k.markVerified(o.Key)
 		}
 	}

@@ -45,7 +45,8 @@ func (r *reader) listBucket(ctx context.Context, d listingScope) (l bucketListin
 			if dir+"/" != livenessDir {
 				l.objects[dir] = append(l.objects[dir], o)
 			}
-			if chunks++; !strings.HasPrefix(o.Name, dir+catalog.ChunksDir) || len(l.objects[dir]) == 1 {
+			chunks++
+			if !strings.HasPrefix(o.Name, dir+catalog.ChunksDir) || len(l.objects[dir]) == 1 {
 				chunks = 0
 			}
 			if d == newestOnly && sorted && listed > sortedListingThreshold && chunks > minChunksToSkip {

@@ -89,7 +89,8 @@ func (s *livenessWriter) deleteOld(ctx context.Context, others []string) error {
 func (w *writer) writeLivenessMarkers(ctx context.Context) {
 	for pause, swept := time.Duration(0), false; wait.Pause(ctx, nil, pause) == nil; {
 		began := time.Now()
-		if pause = time.Second; !w.shouldSignalLiveness() || !w.report(ctx, livenessTask, w.liveness.putMarker(ctx)) {
+		pause = time.Second
+		if !w.shouldSignalLiveness() || !w.report(ctx, livenessTask, w.liveness.putMarker(ctx)) {
 			continue
 		}
 		if w.leads() && !swept {
@@ -116,7 +117,8 @@ func (w *writer) shouldSignalLiveness() bool {
 func (w *writer) sweepLivenessMarkers(ctx context.Context) {
 	for pause := time.Duration(0); wait.Pause(ctx, nil, pause) == nil; {
 		names, err := listLivenessMarkers(ctx, w.liveness.bucket, maxLivenessMarkers)
-		if pause = time.Minute; err != nil {
+		pause = time.Minute
+		if err != nil {
 			continue
 		}
 		var alarm catalog.Alarm
@@ -241,7 +243,8 @@ func (s *activityDetector) runExclusively(ctx context.Context, fn func(context.C
 	}()
 	err := fn(during)
 	cancel(nil)
-	if <-done; errors.Is(context.Cause(during), errClusterAlive) {
+	<-done
+	if errors.Is(context.Cause(during), errClusterAlive) {
 		return errClusterAlive
 	}
 	if err != nil {

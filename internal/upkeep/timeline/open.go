@@ -141,7 +141,8 @@ func (b *bucket) openWithPrefetch(ctx context.Context, objects []*catalog.Object
 				})
 			}
 			o := <-queue[0]
-			if queue = queue[1:]; !yield(o) {
+			queue = queue[1:]
+			if !yield(o) {
 				return
 			}
 		}

@@ -39,7 +39,8 @@ func (w *writer) startPruning(ctx context.Context) {
 	w.pruneDone, w.pruneAt = done, time.Now().Add(interval)
 	w.jobs.Go(func() {
 		defer func() {
-			if close(done); w.stopping.Load() {
+			close(done)
+			if w.stopping.Load() {
 				w.wakeUp()
 			}
 		}()

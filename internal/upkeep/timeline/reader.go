@@ -42,7 +42,8 @@ func (r *reader) listMetadata(ctx context.Context) (catalog.Metadata, error) {
 		listed = append(listed, o)
 		return nil
 	})
-	if catalog.SortByName(listed); slices.Equal(listed, before.Listed) {
+	catalog.SortByName(listed)
+	if slices.Equal(listed, before.Listed) {
 		return *before, err
 	}
 	meta := catalog.ParseMetadata(listed)
@@ -108,7 +109,8 @@ func (r *reader) loadRecord(ctx context.Context, name string) (*catalog.OwnerRec
 	d := r.get(ctx, name)
 	defer d.close()
 	content, err := io.ReadAll(io.LimitReader(d, catalog.MaxOwnerRecordBytes))
-	switch c = (&catalog.OwnerRecord{Name: name}); {
+	c = (&catalog.OwnerRecord{Name: name})
+	switch {
 	case err != nil:
 		return nil, err
 	case json.Unmarshal(content, c) != nil || c.NameFor(content) != name:
@@ -155,7 +157,8 @@ func (r *reader) listIfNoBase(ctx context.Context, t *catalog.TimelineObjects) (
 		return nil, nil
 	}
 	err := r.list(ctx, t.Name+"/", "", func(o archive.Object) error {
-		if t.Add(o); len(t.Checksums) > 0 {
+		t.Add(o)
+		if len(t.Checksums) > 0 {
 			return errStopListing
 		}
 		return nil
@@ -184,7 +187,8 @@ func (r *reader) listWithAncestors(ctx context.Context, meta catalog.Metadata, t
 		if err != nil {
 			return meta, err
 		}
-		if found[timeline], passed[timeline] = t, true; t.Origin.HasBranchPoint() && t.BaseUpTo(latestBase) == nil {
+		found[timeline], passed[timeline] = t, true
+		if t.Origin.HasBranchPoint() && t.BaseUpTo(latestBase) == nil {
 			timeline, latestBase = t.Origin.Timeline, t.Origin.BranchPoint.MaxBaseIndex()
 		}
 	}

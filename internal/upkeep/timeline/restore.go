@@ -159,13 +159,15 @@ func (f *excludedObjects) names() map[string]bool {
 // add records why the plan p has failed. If the running hash does not match, it excludes the base backup rather than the
 // chunk, because a wrong value in a backup shows only when a log entry uses it. p may be nil.
 func (f *excludedObjects) add(e *unusableError, p *catalog.Plan, warn func(error)) {
-	if f.firstErr = cmp.Or(f.firstErr, error(e)); p == nil || !errors.Is(e, errChainMismatch) {
+	f.firstErr = cmp.Or(f.firstErr, error(e))
+	if p == nil || !errors.Is(e, errChainMismatch) {
 		f.unusable[e.object.Name] = true
 		warn(e)
 		return
 	}
 	base := p.FirstStage().Base
-	if f.suspectChunk, f.triedBases[base.Name] = cmp.Or(f.suspectChunk, e.object), true; len(f.triedBases) == maxBasesToTry {
+	f.suspectChunk, f.triedBases[base.Name] = cmp.Or(f.suspectChunk, e.object), true
+	if len(f.triedBases) == maxBasesToTry {
 		f.blameChunk()
 	}
 	warn(fmt.Errorf("%s or %w", base.Name, e))

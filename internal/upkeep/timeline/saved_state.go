@@ -49,7 +49,8 @@ func (u *Uploader) saveStateLoop(ctx context.Context, saved savedState) {
 		u.mu.Lock()
 		u.saved.Unreliable, u.saved.AwaitsFirstBase = u.unreliable != nil, u.awaitsFirstBase
 		if u.status.Uploading {
-			if u.saved.BehindSince = (time.Time{}); u.lag() > u.cfg.Archive.MaxLoss {
+			u.saved.BehindSince = (time.Time{})
+			if u.lag() > u.cfg.Archive.MaxLoss {
 				u.saved.BehindSince = u.archived.at
 			}
 		}
@@ -65,7 +66,8 @@ func (u *Uploader) saveStateLoop(ctx context.Context, saved savedState) {
 		if err == nil && differed {
 			err = u.cfg.Dir.ForgetDifference()
 		}
-		if pause = time.Minute; err == nil { // a full or broken disk is reported elsewhere, so only retry later
+		pause = time.Minute
+		if err == nil { // a full or broken disk is reported elsewhere, so only retry later
 			saved, pause = m, time.Second
 		}
 	}

@@ -109,7 +109,8 @@ func (u *Uploader) Status() archive.Status {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	s := u.status
-	if s.Enabled, s.Lag = true, u.lag(); !s.Uploading {
+	s.Enabled, s.Lag = true, u.lag()
+	if !s.Uploading {
 		s.Newest, s.Base = archive.Point{}, archive.Point{}
 	}
 	s.Err = cmp.Or(u.errs[uploadTask], u.errs[baseTask], u.worstAlarm().Err, supersededBy(u.successor), u.errs[pruneTask])

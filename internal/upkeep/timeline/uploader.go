@@ -271,7 +271,8 @@ func (u *Uploader) report(ctx context.Context, t backgroundTask, err error) bool
 	if err == nil || ctx.Err() == nil {
 		u.cfg.Failing.Report(string(t), err)
 		u.update(func(*archive.Status) {
-			if u.errs[t] = err; t == uploadTask || t == baseTask {
+			u.errs[t] = err
+			if t == uploadTask || t == baseTask {
 				u.lastFailure = cmp.Or(u.errs[uploadTask], u.errs[baseTask])
 			}
 		})

@@ -71,7 +71,8 @@ func (u *Uploader) write(ctx context.Context, term uint64) {
 	inherited := u.boundaries.newest().state.Revision
 	u.update(func(s *archive.Status) {
 		*s, u.alarm, u.inheritedRevision = archive.Status{Uploading: w.leads(), Gaps: s.Gaps}, catalog.Alarm{}, inherited
-		if u.archived = (chunkBoundary{at: w.began}); !u.saved.BehindSince.IsZero() && u.saved.BehindSince.Before(w.began) {
+		u.archived = (chunkBoundary{at: w.began})
+		if !u.saved.BehindSince.IsZero() && u.saved.BehindSince.Before(w.began) {
 			u.archived.at = u.saved.BehindSince
 		}
 	})
@@ -135,7 +136,8 @@ func (w *writer) step(ctx context.Context) (more bool, err error) {
 		return false, err
 	}
 	meta, _ := w.cachedMetadata()
-	if w.collectJobResults(); w.record != nil && meta.Retired[w.record.Timeline] {
+	w.collectJobResults()
+	if w.record != nil && meta.Retired[w.record.Timeline] {
 		w.reset()
 	}
 	if g := w.cfg.Generation(); g != w.generation && w.leads() {
@@ -199,7 +201,8 @@ func (w *writer) startDueJobs(ctx context.Context, works bool) error {
 func (w *writer) collectJobResults() {
 	select {
 	case o := <-w.baseResult:
-		if w.baseResult = nil; o != nil {
+		w.baseResult = nil
+		if o != nil {
 			w.switchToBase(o)
 		}
 	default:
@@ -237,7 +240,8 @@ func (w *writer) switchToBase(o *catalog.Object) {
 // setPlan replaces the writer's restore plan, and updates the status and the health from it. p may be nil.
 func (w *writer) setPlan(p *catalog.Plan) {
 	w.plan = p
-	if w.updateHealth(w.record, p); p == nil {
+	w.updateHealth(w.record, p)
+	if p == nil {
 		w.lastUploaded, w.unlisted, w.uploadedState = nil, nil, chunkBoundary{}
 		return
 	}
@@ -251,7 +255,8 @@ func (w *writer) publishProgress(m chunkBoundary) {
 	end := w.plan.LastObject()
 	w.retainer.retainFrom(min(end.Index, w.lastUploaded.Index))
 	w.update(func(s *archive.Status) {
-		if s.Newest = end.Point(); !m.at.IsZero() {
+		s.Newest = end.Point()
+		if !m.at.IsZero() {
 			w.archived = m
 		}
 	})
@@ -321,7 +326,8 @@ func (w *writer) uploadChunk(ctx context.Context) (more bool, err error) {
 	more = m.state.Index < newest.state.Index
 	unchanged := w.uploadedState.hasChangesOf(newest) && w.lastUploaded.Revision == newest.state.Revision && w.lastUploaded.Index >= w.pendingBaseIndex.Load()
 	if !more && (unchanged || m.state.Index <= w.lastUploaded.Index) {
-		if w.uploadedState = m; len(w.unlisted) == 0 {
+		w.uploadedState = m
+		if len(w.unlisted) == 0 {
 			w.publishProgress(m)
 		}
 		return false, nil

@@ -23,7 +23,8 @@ type meter struct {
 
 // SetFileSize records the size of a file that the engine's owner keeps in its directory. It is 0 if there is no such file.
 func (e *Engine) SetFileSize(path string, size int64) {
-	if e.files.drop(path); size > 0 {
+	e.files.drop(path)
+	if size > 0 {
 		e.files.add(path, size)
 	}
 }

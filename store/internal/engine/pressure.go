@@ -88,7 +88,8 @@ func (e *Engine) flatten() error {
 				heights[i] = max(heights[i], heights[j]+1)
 			}
 		}
-		if deepest = max(deepest, depth); heights[i] > heights[top] {
+		deepest = max(deepest, depth)
+		if heights[i] > heights[top] {
 			top = i
 		}
 	}

@@ -150,7 +150,8 @@ func (u *Usage) addRuns(levels [][]pebble.SSTableInfo, layout *row.Layout, pinne
 			t, size := &tables[i], int64(tables[i].Size)
 			var unused [2][]byte
 			if run := runOf(t.Smallest.UserKey); run != row.InPlace {
-				if u.Changes += size; !layout.Uses(run) {
+				u.Changes += size
+				if !layout.Uses(run) {
 					unused[0], unused[1] = run.Bounds()
 				}
 			} else if first, last := revisionsOf(t); first > 0 && covers(layout.Within(first, last+1), first, last) {
@@ -162,7 +163,8 @@ func (u *Usage) addRuns(levels [][]pebble.SSTableInfo, layout *row.Layout, pinne
 			if unused[0] == nil || t.LargestSeqNum >= pinned {
 				continue
 			}
-			if u.Obsolete += size; size < smallFileBytes {
+			u.Obsolete += size
+			if size < smallFileBytes {
 				u.SmallTables++
 			}
 			u.Unused = append(u.Unused, unused)
@@ -245,7 +247,8 @@ func (u *Usage) addChanges(levels [][]pebble.SSTableInfo, edge uint64, pinned pe
 				}
 				u.Kept = append(u.Kept, kept)
 			}
-			if u.Changes += size; held {
+			u.Changes += size
+			if held {
 				continue
 			}
 			if size < smallFileBytes {

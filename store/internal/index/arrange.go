@@ -111,7 +111,8 @@ func (x *Index) nextSegmentToMove(compacted []piece, watermark uint64) (oldest *
 		if oldest == nil {
 			oldest = p
 		}
-		if found += p.live(); found > x.sizes.slack {
+		found += p.live()
+		if found > x.sizes.slack {
 			return oldest, nil
 		}
 	}
@@ -180,7 +181,8 @@ func bestMerge(sizes []int64, growth float64, fanIn int, limit int64) (from, to 
 		}
 		sum, largest := int64(0), int64(0)
 		for n, size := range rest {
-			if sum, largest = sum+size, max(largest, size); sum > limit {
+			sum, largest = sum+size, max(largest, size)
+			if sum > limit {
 				break
 			}
 			if g := float64(sum) / float64(largest); g > growth || g == growth && from == to {

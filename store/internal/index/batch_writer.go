@@ -26,7 +26,8 @@ func (x *Index) eachChange(first, next uint64, obsolete []bool, pace *pacer, fn 
 		if err == nil {
 			err = fn(rev, key, change)
 		}
-		if n++; err == nil && n%x.sizes.step == 0 {
+		n++
+		if err == nil && n%x.sizes.step == 0 {
 			err = pace.rest()
 		}
 		if err != nil {
@@ -70,7 +71,8 @@ func (w *batchWriter) put(k, value []byte) (err error) {
 
 // skip counts a row that was read but needs no write, so that the job still commits and pauses regularly.
 func (w *batchWriter) skip() error {
-	if w.rows++; w.rows < w.x.sizes.step && w.b.Len() < maxCopyBytes {
+	w.rows++
+	if w.rows < w.x.sizes.step && w.b.Len() < maxCopyBytes {
 		return nil
 	}
 	return w.commit()

@@ -149,7 +149,8 @@ func (x *Index) rebuildFilter(rest func() error) error {
 		})
 	}
 	x.changeCensus(func(c *census) {
-		switch c.next = nil; {
+		c.next = nil
+		switch {
 		case err == nil:
 			c.filter, c.rows, c.filterReplaced = f, rows, true
 		case errors.Is(err, kv.ErrClosed):
@@ -184,7 +185,8 @@ func (x *Index) scanAllKeys(after uint64, rest func() error, fn func(key []byte)
 		left = row.Span{}
 		for key := range (Source{x: x}).Versions(Course{Span: part, After: after, withDeleted: true}, &err) {
 			fn(key)
-			if rows++; rows%x.sizes.step == 0 {
+			rows++
+			if rows%x.sizes.step == 0 {
 				if err = rest(); err != nil {
 					break
 				}
@@ -228,7 +230,8 @@ type emptied struct {
 }
 
 func (e *emptied) add(key string) {
-	if e.count++; e.count == 1 {
+	e.count++
+	if e.count == 1 {
 		e.first, e.last = key, key
 	}
 	e.first, e.last = min(e.first, key), max(e.last, key)
@@ -249,7 +252,8 @@ func (x *Index) Explore() (err error) {
 	live := 0
 	for _, v := range (Source{x: x}).Versions(Course{Span: row.SpanOf(e.first, e.last+"\x00", false), After: uint64(rev)}, &err) {
 		if v.Live() {
-			if live++; live > x.sizes.step {
+			live++
+			if live > x.sizes.step {
 				break
 			}
 		}

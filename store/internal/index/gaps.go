@@ -106,7 +106,8 @@ func (l *gaps) remove(n *gapNode) {
 }
 
 func (l *gaps) count(g *gap, bytes int) {
-	if l.bytes += bytes; g.weight() == 0 {
+	l.bytes += bytes
+	if g.weight() == 0 {
 		l.zeroWeightBytes += bytes
 	}
 }

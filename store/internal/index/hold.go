@@ -89,7 +89,8 @@ func (x *Index) protect(compacted kv.Revision) error {
 		}
 	}
 	needed := false
-	if each(func(*Hold) { needed = true }); !needed {
+	each(func(*Hold) { needed = true })
+	if !needed {
 		return nil
 	}
 	return x.writeThen(false, func() {

@@ -156,7 +156,8 @@ func (x *Index) copyRuns(pace *pacer, p *piece, old []row.Run, watermark uint64,
 				return false, err
 			}
 		}
-		if m.held += len(key) + len(h.row); obsolete {
+		m.held += len(key) + len(h.row)
+		if obsolete {
 			m.dropped++
 			err = w.skip()
 		} else {

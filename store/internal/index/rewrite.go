@@ -46,7 +46,8 @@ func (x *Index) findObsolete(ctx context.Context, p *piece, watermark uint64) (o
 		if err = errors.Join(err, context.Cause(ctx)); err != nil {
 			return nil, 0, err
 		}
-		if obsolete = append(obsolete, isObsolete); isObsolete {
+		obsolete = append(obsolete, isObsolete)
+		if isObsolete {
 			keyBytes += int64(len(k))
 		} else {
 			kept++

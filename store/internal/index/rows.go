@@ -105,7 +105,8 @@ func (x *Index) beginScanLocked(w *indexScan, most int) (ok bool, err error) {
 	if !ok || err != nil {
 		return false, err
 	}
-	if x.searched.Add(int64(n + costOfMerging*len(w.waiting))); x.searchedTooLong(n) {
+	x.searched.Add(int64(n + costOfMerging*len(w.waiting)))
+	if x.searchedTooLong(n) {
 		x.full()
 	}
 	slices.SortFunc(w.waiting, func(a, b row.KeyVersion) int { return bytes.Compare(a.Key, b.Key) })

@@ -109,7 +109,8 @@ func (x *Index) measureRuns(pace *pacer, p *piece, _ *segment, watermark uint64)
 			if err = errors.Join(err, pace.rest()); err != nil {
 				return 0, err
 			}
-			if all += weight; obsolete {
+			all += weight
+			if obsolete {
 				dead += weight
 			}
 		}

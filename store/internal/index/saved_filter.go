@@ -58,7 +58,8 @@ func (x *Index) LoadSavedFilter(body []byte, gaps bool) bool {
 		return false
 	}
 	x.changeCensus(func(to *census) {
-		if *to = c; gaps {
+		*to = c
+		if gaps {
 			for _, g := range found {
 				x.mu.gaps.insert(g)
 			}

@@ -170,7 +170,8 @@ func (w *indexScan) visitRows(s row.Span, yield func([]byte, *row.Version) bool)
 		if err == nil {
 			v, err = row.DecodeNewest(b)
 		}
-		if *w.err = row.AsCorrupt(err); err != nil {
+		*w.err = row.AsCorrupt(err)
+		if err != nil {
 			return false
 		}
 		k := w.it.Key()
@@ -199,7 +200,8 @@ func (w *indexScan) visitRows(s row.Span, yield func([]byte, *row.Version) bool)
 
 // keyBoundary overwrites dst with the range bound just below the Pebble key row, or just above it.
 func keyBoundary(dst, row []byte, above bool) []byte {
-	if dst = append(dst[:0], row...); above {
+	dst = append(dst[:0], row...)
+	if above {
 		dst = append(dst, 0)
 	}
 	return dst
@@ -323,7 +325,8 @@ type recentDeletions struct {
 func (d *recentDeletions) in(r pebble.Reader, inside row.Span, c Course, g *gap) (keys []string, ok bool, err error) {
 	if !d.tooMany && d.through < g.lastChange {
 		for k := range row.Keys(r, row.NumberKey(row.SpaceDeleted, max(d.through, c.After)+1), row.NumberKey(row.SpaceDeleted, g.lastChange+1), &err) {
-			if d.rowsRead++; d.rowsRead > 1024+g.weight()/8 {
+			d.rowsRead++
+			if d.rowsRead > 1024+g.weight()/8 {
 				// The limit follows the cost of scanning g. The constant allows for gaps with zero weight.
 				d.tooMany = true
 				break

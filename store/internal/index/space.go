@@ -115,7 +115,8 @@ func (x *Index) dropAllDeleted(ctx context.Context, watermark uint64) error {
 			}
 		}
 		next, written, err := x.dropDeleted(from, watermark)
-		if x.tombstones += written; err == nil {
+		x.tombstones += written
+		if err == nil {
 			err = pace.rest()
 		}
 		if err != nil {
