@@ -104,7 +104,7 @@ func checkSource(from archive.Source) error {
 	switch {
 	case from.Bucket == nil:
 		return fmt.Errorf("%w: the bucket is nil", ErrInvalidArgument)
-	case from.Revision < 0 || from.Revision > 0 && !from.Time.IsZero():
+	case from.Revision < 0 || (from.Revision > 0 && !from.Time.IsZero()):
 		return fmt.Errorf("%w: give either a positive revision or a time", ErrInvalidArgument)
 	}
 	return nil
@@ -122,7 +122,7 @@ func (c *Config) archiveDefaults() error {
 		problem = fmt.Sprintf("MaxLoss %v is below the minimum of 100ms", a.MaxLoss)
 	case a.Retention > 0 && a.Retention < time.Minute:
 		problem = fmt.Sprintf("Retention %v is below the minimum of 1m", a.Retention)
-	case a.RestoreEmpty && !c.foundsAlone() && (c.Voters == 0 || len(c.Join) == 0 && !c.waits()):
+	case a.RestoreEmpty && !c.foundsAlone() && (c.Voters == 0 || (len(c.Join) == 0 && !c.waits())):
 		problem = "RestoreEmpty needs a cluster with one member, or Voters together with Join or Peers"
 	case a.Timeline != "" && !a.RestoreEmpty:
 		problem = "Timeline only says what RestoreEmpty restores"

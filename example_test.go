@@ -323,7 +323,7 @@ func ExampleDB_RegisterPeer() {
 func ownKeys(ctx context.Context, a replkv.Access) error {
 	md, _ := metadata.FromIncomingContext(ctx)
 	user := strings.Join(md.Get("user"), "") // an interceptor has authenticated the user
-	if user == "root" || user != "" && a.Within(replkv.Prefix(user+"/")) {
+	if user == "root" || (user != "" && a.Within(replkv.Prefix(user+"/"))) {
 		return nil
 	}
 	return fmt.Errorf("%q may not %v %v", user, a.Kind, a.Ranges)

@@ -108,5 +108,5 @@ func (l *link) works(ctx context.Context, patience time.Duration) bool {
 		_, err := s.Revision(ctx, &replkvv1.RevisionRequest{}, opts...)
 		return err
 	})
-	return err == nil || !unavailable(err) && !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled)
+	return err == nil || (!unavailable(err) && !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled))
 }

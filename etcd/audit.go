@@ -132,7 +132,7 @@ func (s *server) auditBulk(ctx context.Context, op string, request, response any
 	switch r := request.(type) {
 	case *pb.RangeRequest:
 		res, _ := response.(*pb.RangeResponse)
-		if n := len(res.GetKvs()); n >= bridge.ManyKeys || n > 0 && isAll(keyRange(r.Key, r.RangeEnd)) {
+		if n := len(res.GetKvs()); n >= bridge.ManyKeys || (n > 0 && isAll(keyRange(r.Key, r.RangeEnd))) {
 			s.auditRead(ctx, op, keyRange(r.Key, r.RangeEnd))
 		} else {
 			read = n

@@ -34,7 +34,7 @@ func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*p
 		resp.Errors = append(resp.Errors, "etcdserver: no leader")
 	}
 	for _, m := range st.Members {
-		resp.IsLearner = resp.IsLearner || m.ID == st.ID && m.Nonvoter
+		resp.IsLearner = resp.IsLearner || (m.ID == st.ID && m.Nonvoter)
 	}
 	for _, a := range s.alarms(&st) {
 		resp.Errors = append(resp.Errors, a.String())

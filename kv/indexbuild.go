@@ -107,7 +107,7 @@ func (t IndexedTable[T]) complete(ctx context.Context, x enlisted[T]) (problem, 
 			problem, err = t.catchUpAll(ctx, x.boundIndex, x.First)
 		}
 	}
-	if err != nil || problem != nil && !x.Built {
+	if err != nil || (problem != nil && !x.Built) {
 		return problem, err
 	}
 	if err := t.sweep(ctx, x); err != nil {

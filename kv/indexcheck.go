@@ -35,7 +35,7 @@ func (t IndexedTable[T]) Verify(ctx context.Context) iter.Seq2[IndexProblem, err
 				return err
 			}
 			for _, x := range t.Indexes {
-				if _, problem := t.readable(tx, l, x.Name); errors.Is(problem, ErrIndexNotReady) && !x.Dormant || errors.Is(problem, ErrUnknownIndex) {
+				if _, problem := t.readable(tx, l, x.Name); (errors.Is(problem, ErrIndexNotReady) && !x.Dormant) || errors.Is(problem, ErrUnknownIndex) {
 					unready = append(unready, IndexProblem{Index: x.Name, Err: problem})
 				}
 			}

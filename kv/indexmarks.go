@@ -102,7 +102,7 @@ func (t IndexedTable[T]) abandonRows(tx *Tx, name string, old Item, room deletio
 // lag prepares an index for marks.
 func (t IndexedTable[T]) lag(tx *Tx, l *indexList, x *listedIndex) error {
 	wire, err := optional(tx.Get(t.tripwire(x.Name)))
-	if err != nil || wire.Key != "" && !x.Ready {
+	if err != nil || (wire.Key != "" && !x.Ready) {
 		return err
 	}
 	state, err := t.storedState(tx, *x)
@@ -214,7 +214,7 @@ func (t IndexedTable[T]) catchUpAll(ctx context.Context, x boundIndex[T], first 
 
 // worse returns the problem that Build reports.
 func worse(earlier, later error) error {
-	if earlier == nil || !isDuplicate(earlier) && isDuplicate(later) {
+	if earlier == nil || (!isDuplicate(earlier) && isDuplicate(later)) {
 		return later
 	}
 	return earlier

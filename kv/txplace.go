@@ -23,7 +23,7 @@ func (t *ReadTx) For(s KV) *ReadTx {
 	}
 	root, prefix := unwrap(s)
 	serves, known := from.Serves(root)
-	if !known || serves && prefix == t.store {
+	if !known || (serves && prefix == t.store) {
 		return t
 	}
 	view := *t

@@ -64,7 +64,7 @@ func (o S3Options) client() (*minio.Client, error) {
 		return nil, fmt.Errorf("bucket %q: %w", o.Bucket, err)
 	}
 	endpoint, err := url.Parse(cmp.Or(o.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com"))
-	if err != nil || endpoint.Scheme != "https" && endpoint.Scheme != "http" || strings.Trim(endpoint.Path, "/") != "" || endpoint.User != nil {
+	if err != nil || (endpoint.Scheme != "https" && endpoint.Scheme != "http") || strings.Trim(endpoint.Path, "/") != "" || endpoint.User != nil {
 		return nil, errors.New("the endpoint must be of the form https://host:port or http://host:port")
 	}
 	creds, err := o.credentials()

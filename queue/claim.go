@@ -91,7 +91,7 @@ func (w *worker[T]) claim(jobs []position) error {
 	}
 	began := time.Now()
 	res, err := try(func(h history) history { return h })
-	if errors.Is(err, kv.ErrQuota) || errors.Is(err, kv.ErrTooLarge) && len(jobs) == 1 {
+	if errors.Is(err, kv.ErrQuota) || (errors.Is(err, kv.ErrTooLarge) && len(jobs) == 1) {
 		res, err = try(history.shortened)
 	}
 	if err != nil || !res.Succeeded || len(res.Results) != len(jobs) {

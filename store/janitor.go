@@ -310,7 +310,7 @@ func (j *janitor) tidy(due bool) error {
 
 // survey saves the memo or starts a survey, if that is due and neither is in progress.
 func (j *janitor) survey() {
-	if e := j.s.eng.Load(); e == nil || j.s.opts.passive() || j.surveying.Load() || !e.index.SurveyDue() && !e.index.MemoDue() {
+	if e := j.s.eng.Load(); e == nil || j.s.opts.passive() || j.surveying.Load() || (!e.index.SurveyDue() && !e.index.MemoDue()) {
 		return
 	}
 	e, err := j.s.acquire()

@@ -125,7 +125,7 @@ func (g *pager) expected() int {
 }
 
 func (g *pager) full() bool {
-	return g.Limit > 0 && len(g.items) == g.Limit || g.MaxBytes > 0 && g.size >= g.MaxBytes
+	return (g.Limit > 0 && len(g.items) == g.Limit) || (g.MaxBytes > 0 && g.size >= g.MaxBytes)
 }
 
 // overflows reports whether the values that have been read fill the page.
@@ -135,7 +135,7 @@ func (g *pager) overflows() bool { return g.MaxBytes > 0 && g.size+int(g.pending
 // few are read that do not fit into the page.
 func (g *pager) due() bool {
 	return len(g.missing) == 0 || len(g.missing) == mostMissing || g.overflows() ||
-		g.sized == 0 || g.MaxBytes > 0 && g.size+(len(g.items)-g.sized)*(g.size/g.sized) >= g.MaxBytes
+		g.sized == 0 || (g.MaxBytes > 0 && g.size+(len(g.items)-g.sized)*(g.size/g.sized) >= g.MaxBytes)
 }
 
 // complete reads the missing values, and counts the items that fit into the page.

@@ -11,7 +11,7 @@ import (
 func (a *applier) spare(op *command.Op) (command.OpStatus, error) {
 	id, replaces := string(op.Member), string(op.Replaces)
 	m := a.members[id]
-	if m.Added == 0 || m.Promote || id == replaces || replaces != "" && a.members[replaces].Added == 0 {
+	if m.Added == 0 || m.Promote || id == replaces || (replaces != "" && a.members[replaces].Added == 0) {
 		return command.Invalid, nil
 	}
 	m.Spare, m.Replaces = true, replaces

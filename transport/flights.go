@@ -49,7 +49,7 @@ func (a *ahead) hasRoom() bool {
 		}
 		entries += len(f.req.Entries)
 	}
-	return len(a.queue) == 0 || entries <= maxUnanswered && a.window.Room()
+	return len(a.queue) == 0 || (entries <= maxUnanswered && a.window.Room())
 }
 
 // newestSent returns the newest entry that the follower has if it accepts all appends in flight. It
@@ -120,7 +120,7 @@ func (a *ahead) ended(f *appendFlight, resp *raft.AppendEntriesResponse, err err
 			a.news = a.news || tell
 		}
 	}
-	if a.running || !tell && (len(a.queue) == 0 || a.queue[0].Index != a.index+1) {
+	if a.running || (!tell && (len(a.queue) == 0 || a.queue[0].Index != a.index+1)) {
 		return false
 	}
 	a.running = true

@@ -63,7 +63,7 @@ func (c *connection) diagnose(ctx context.Context, err error) error {
 	unreached := errors.Is(err, kv.ErrNoLeader) && !errors.Is(err, kv.ErrPermissionDenied) &&
 		(errors.As(err, new(interface{ Permanent() bool })) || strings.Contains(err.Error(), clientField))
 	timedOut := errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, kv.ErrNoLeader)
-	if !unreached && (!timedOut && !lacksService(err) || errors.As(err, new(unfinished))) {
+	if !unreached && ((!timedOut && !lacksService(err)) || errors.As(err, new(unfinished))) {
 		return err
 	}
 	brief := *c

@@ -74,7 +74,7 @@ func (m *member) unusedDirs() (dirs []string, fitting string, err error) {
 	for _, e := range entries {
 		dir := filepath.Join(defaultParent, e.Name())
 		owner, err := datadir.ReadOwner(disk.Default, dir)
-		if input.IsStray(e.Name()) || errors.Is(err, fs.ErrNotExist) && !hasMemberFiles(dir) || errors.Is(err, syscall.ENOTDIR) ||
+		if input.IsStray(e.Name()) || (errors.Is(err, fs.ErrNotExist) && !hasMemberFiles(dir)) || errors.Is(err, syscall.ENOTDIR) ||
 			slices.ContainsFunc(listed, func(x kv.Member) bool { return x.ID != m.id && x.ID == cmp.Or(owner.ID, e.Name()) }) {
 			continue
 		}
@@ -82,7 +82,7 @@ func (m *member) unusedDirs() (dirs []string, fitting string, err error) {
 			continue
 		}
 		dirs = append(dirs, dir)
-		sameKind := len(m.join) > 0 && errors.Is(err, datadir.ErrNotSingle) || len(m.join) == 0 && len(m.peers) == 0 && err == nil
+		sameKind := (len(m.join) > 0 && errors.Is(err, datadir.ErrNotSingle)) || (len(m.join) == 0 && len(m.peers) == 0 && err == nil)
 		if sameKind && owner.ID == e.Name() && owner.TokenHash == secret.TokenHash(m.token) {
 			fitting = owner.ID
 		}

@@ -24,13 +24,13 @@ func (m *member) readPeers() (complete string, others []replkv.Member, err error
 		return "", nil, badUsage("--peers: %v", err)
 	}
 	addr := ""
-	if m.flags.Changed("addr") || m.id == "" && slices.ContainsFunc(list, func(x replkv.Member) bool { return x.Addr == defaultAddr }) {
+	if m.flags.Changed("addr") || (m.id == "" && slices.ContainsFunc(list, func(x replkv.Member) bool { return x.Addr == defaultAddr })) {
 		addr = m.addr
 	}
 	listed := slices.ContainsFunc(list, func(x replkv.Member) bool { return x.ID == m.id || x.Addr == addr })
 	// Without --addr, this member is at the default address, where only members on this machine can reach it.
 	local := !slices.ContainsFunc(list, func(x replkv.Member) bool { return !loopback(hostOf(x.Addr)) })
-	if s, _ := m.secret(); !listed && (addr != "" || local && s.text == "") { // secure reports the error
+	if s, _ := m.secret(); !listed && (addr != "" || (local && s.text == "")) { // secure reports the error
 		return "", list, nil
 	}
 	self, err := peerlist.Self(list, m.id, addr)

@@ -167,7 +167,7 @@ func (c *cluster) revive() error {
 	c.opening.Lock()
 	defer c.opening.Unlock()
 	switch {
-	case c.life.Err() != nil || c.db != nil && c.db.Err() == nil:
+	case c.life.Err() != nil || (c.db != nil && c.db.Err() == nil):
 		return nil
 	case c.db != nil:
 		c.mu.Lock()

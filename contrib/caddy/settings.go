@@ -51,7 +51,7 @@ func (m *Module) UnmarshalCaddyfile(d *caddyfile.Dispenser) error {
 			if len(args) > 0 {
 				return d.Err("archive_restore takes no value")
 			}
-		case len(args) == 0 || len(args) > 1 && !isList:
+		case len(args) == 0 || (len(args) > 1 && !isList):
 			return d.Errf("%s needs one value", name)
 		case text != nil:
 			for i := range args[1:] {

@@ -38,7 +38,7 @@ func listMustWait(name string) bool { return within(name, "acme") || within(name
 func bundle(name string) draft {
 	site, _ := path.Match("certificates/*/*/*", name)
 	all := draft{sibling(name, ".crt"): nil, sibling(name, ".key"): nil, sibling(name, ".json"): nil}
-	if _, ok := all[name]; !ok || !site && authorityLock(name) == "" {
+	if _, ok := all[name]; !ok || (!site && authorityLock(name) == "") {
 		return nil
 	}
 	return all

@@ -146,7 +146,7 @@ func (s *Storage) Lock(ctx context.Context, name string) error {
 	}
 	var acquired *concurrency.Lock
 	call := s.quorum.await
-	if name == cleanLock || name == echLock && s.locks.hadECH.Load() {
+	if name == cleanLock || (name == echLock && s.locks.hadECH.Load()) {
 		call = s.quorum.once
 	}
 	err := call(ctx, func(ctx context.Context) (err error) {

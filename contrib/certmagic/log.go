@@ -17,7 +17,7 @@ const (
 func (s *Storage) due(kind string) bool {
 	now := time.Now()
 	last, logged := s.logged.LoadOrStore(kind, now)
-	return !logged || now.Sub(last.(time.Time)) >= logPause && s.logged.CompareAndSwap(kind, last, now)
+	return !logged || (now.Sub(last.(time.Time)) >= logPause && s.logged.CompareAndSwap(kind, last, now))
 }
 
 func (s *Storage) logger() *slog.Logger { return cmp.Or(s.Logger, slog.Default()) }

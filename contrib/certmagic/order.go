@@ -115,7 +115,7 @@ func (s *Storage) saveIssued(ctx context.Context, name string) error {
 		return nil
 	}
 	res, err := s.commit(ctx, kv.Txn{If: order.untouched}, order.files)
-	if temporary(err) || err != nil && ctx.Err() != nil {
+	if temporary(err) || (err != nil && ctx.Err() != nil) {
 		return err
 	}
 	if err == nil && !res.Succeeded {

@@ -48,7 +48,7 @@ func (q *source) attempt(ctx context.Context, patience time.Duration, do func(co
 	case ctx.Err() != nil:
 	case !temporary(err):
 		q.err = nil
-	case q.err == nil || !q.probing && began.Sub(q.failed) > failureAge:
+	case q.err == nil || (!q.probing && began.Sub(q.failed) > failureAge):
 		q.err, q.since, q.failed = err, began, time.Now()
 	default:
 		q.err, q.failed = err, time.Now()
@@ -133,7 +133,7 @@ func giveUp(err error) error {
 // temporary reports whether a later attempt may succeed.
 func temporary(err error) bool {
 	var refusal interface{ Permanent() bool } // also of a client's secret or credential
-	if errors.As(err, &refusal) && refusal.Permanent() || errors.Is(err, kv.ErrClosed) {
+	if (errors.As(err, &refusal) && refusal.Permanent()) || errors.Is(err, kv.ErrClosed) {
 		return false
 	}
 	return errors.Is(err, kv.ErrNoLeader) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, kv.ErrOverloaded) || errors.Is(err, kv.ErrOutcomeUnknown)

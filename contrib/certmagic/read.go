@@ -182,7 +182,7 @@ func (s *Storage) readDir(ctx context.Context, name string, list bool, do func(c
 			if err := s.quorum.try(ctx, briefPatience, current); !temporary(err) {
 				return err
 			}
-			if err := s.copy.try(ctx, copyPatience, local); err == nil || serving(name) && errors.Is(err, kv.ErrNotFound) {
+			if err := s.copy.try(ctx, copyPatience, local); err == nil || (serving(name) && errors.Is(err, kv.ErrNotFound)) {
 				return err
 			}
 		}

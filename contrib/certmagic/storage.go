@@ -222,7 +222,7 @@ func (s *Storage) Load(ctx context.Context, name string) ([]byte, error) {
 func (s *Storage) load(ctx context.Context, name string) (content []byte, err error) {
 	n := need{content: true}
 	// Maintenance must not wait, and has no deadline. A handshake loads only a certificate that its server lacks, and would order one after a miss.
-	if _, limited := ctx.Deadline(); within(name, "ocsp") || serving(name) && handshake(ctx) == nil && !limited {
+	if _, limited := ctx.Deadline(); within(name, "ocsp") || (serving(name) && handshake(ctx) == nil && !limited) {
 		n.unknown = kv.ErrNotFound
 	}
 	value, err := s.value(ctx, name, n)
@@ -243,7 +243,7 @@ func (s *Storage) Exists(ctx context.Context, name string) bool {
 	defer s.watch("exists", name)()
 	var n need
 	isFile := bundle(name) != nil
-	if !isFile || serving(name) && handshake(ctx) != nil {
+	if !isFile || (serving(name) && handshake(ctx) != nil) {
 		n.unknown = errUnknown
 	}
 	if _, err := s.value(ctx, name, n); err == nil || isFile {

@@ -90,11 +90,11 @@ func (s *Store) sweep(ctx context.Context, key string) {
 
 // DeleteCtx ends a session. The token stays unusable until the session's deadline, but at least for a day and at most for 30.
 func (s *Store) DeleteCtx(ctx context.Context, token string) error {
-	if !valid(token) || s.Cipher != nil && strings.HasPrefix(token, hashPrefix) { // a hash from a backup is no token
+	if !valid(token) || (s.Cipher != nil && strings.HasPrefix(token, hashPrefix)) { // a hash from a backup is no token
 		return nil
 	}
 	old, err := s.find(ctx, token)
-	if err != nil && !errors.Is(err, encrypt.ErrChanged) || old.loggedOut {
+	if (err != nil && !errors.Is(err, encrypt.ErrChanged)) || old.loggedOut {
 		return err
 	}
 	_, err = s.keys.Txn(ctx, kv.Txn{Then: s.put(token, []byte(loggedOut), min(max(time.Until(old.deadline), leastLogout), kv.MaxLeaseTTL))})

@@ -122,7 +122,7 @@ func TestOldRequests(t *testing.T) {
 		}
 		for i := range 30 {
 			answer, err := DoOnce(ctx, db, hour(i)+"x", func(*replkv.Tx) (string, error) { return "done again", nil })
-			if i <= 24 && (answer != "saved" || err != nil) || i > 24 && !errors.Is(err, ErrTooOld) {
+			if (i <= 24 && (answer != "saved" || err != nil)) || (i > 24 && !errors.Is(err, ErrTooOld)) {
 				t.Errorf("%d hours ago: %q, %v", i, answer, err)
 			}
 		}

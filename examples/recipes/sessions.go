@@ -46,7 +46,7 @@ func Visit(ctx context.Context, db *replkv.DB, id string) (Session, error) {
 		return Session{}, ErrLoggedOut
 	}
 	s, err := sessions(db).Get(ctx, id)
-	if errors.Is(err, replkv.ErrNotFound) || err == nil && time.Now().After(s.Value.Ends) {
+	if errors.Is(err, replkv.ErrNotFound) || (err == nil && time.Now().After(s.Value.Ends)) {
 		return Session{}, ErrLoggedOut
 	}
 	if err == nil && time.Until(s.Value.Ends) < idle-time.Minute { // at most one write a minute

@@ -30,7 +30,7 @@ func (o Offsite) Bucket(location string) (archive.Bucket, error) {
 func IsArchive(location string) bool {
 	location = input.Bare(location)
 	info, err := os.Stat(input.File(location))
-	return err == nil && info.IsDir() || err != nil && (strings.Contains(location, "://") || strings.HasPrefix(strings.ToLower(location), "s3:"))
+	return (err == nil && info.IsDir()) || (err != nil && (strings.Contains(location, "://") || strings.HasPrefix(strings.ToLower(location), "s3:")))
 }
 
 // Archiving contains a member's flags for the archive.
@@ -97,7 +97,7 @@ func (p *Point) Define(f Flags) {
 
 // Check returns an error if a flag is given but empty. A variable that is not set must not select the newest data.
 func (p *Point) Check(given func(flag string) bool) error {
-	if given("at") && p.At == "" || given("revision") && p.Revision <= 0 {
+	if (given("at") && p.At == "") || (given("revision") && p.Revision <= 0) {
 		return BadUsage("--at must be a time, and --revision must be positive; leave them out for the newest data")
 	}
 	return nil

@@ -71,7 +71,7 @@ func (e *damageError) Remains(applied uint64) (entries entryReader, complete boo
 // the floor proves the term and the vote. The log must be closed.
 func (e *damageError) Salvage(index, term uint64, floor *Floor) (ok bool, err error) {
 	err = e.withRemains(index, func(l *Log, r *remains) error {
-		if r.incomplete || r.staleStable && !floor.intact {
+		if r.incomplete || (r.staleStable && !floor.intact) {
 			return nil
 		}
 		// A crash during the installation of a snapshot can leave a log that conflicts with the state. Without the state's
@@ -97,7 +97,7 @@ func raised(stable map[string][]byte, s FloorState) map[string][]byte {
 	out := map[string][]byte{}
 	maps.Copy(out, stable)
 	raise := func(key string, to uint64) bool {
-		if old := out[key]; to == 0 || len(old) == 8 && binary.BigEndian.Uint64(old) > to {
+		if old := out[key]; to == 0 || (len(old) == 8 && binary.BigEndian.Uint64(old) > to) {
 			return false
 		}
 		out[key] = binary.BigEndian.AppendUint64(nil, to)

@@ -128,7 +128,7 @@ var ofTheSweep = []mutant{
 	{
 		name: "a read at an old revision does not look past a later deletion",
 		file: "store/internal/row/lookup.go",
-		old:  "if to == 0 || to <= rev && v.First() {",
+		old:  "if to == 0 || (to <= rev && v.First()) {",
 		new:  "if to == 0 || v.First() {",
 		by:   trial{pkg: "store", run: "^TestMetamorphic$", why: `Get\(|Scan\(`},
 	},

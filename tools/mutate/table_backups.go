@@ -40,7 +40,7 @@ var ofBackups = []mutant{
 	{
 		name: "the status counts chunks that no listing has shown",
 		file: "internal/upkeep/timeline/check.go",
-		old:  "if w.plan == nil || !whole && len(w.unlisted) == 0 {",
+		old:  "if w.plan == nil || (!whole && len(w.unlisted) == 0) {",
 		new:  "for ; w.plan != nil && len(w.unlisted) > 0; w.unlisted = w.unlisted[1:] {\nw.plan.Extend(w.unlisted[0].Object)\nw.publishProgress(w.unlisted[0].boundary)\n}\nif true {",
 		by:   trial{pkg: "tests/cluster", run: "^TestLagComesFromListingsAndSurvivesRestart$", why: `want degraded|after a restart`},
 	},

@@ -25,7 +25,7 @@ const subdirectory = "replkv"
 func (o *options) chooseDir(fills bool, log *slog.Logger) error {
 	dir := o.dir
 	member, foreign, err := classify(dir)
-	if sub := filepath.Join(dir, subdirectory); err == nil && (!member && (foreign || o.hasSocketInDir()) || !hasIdentity(dir) && hasIdentity(sub)) {
+	if sub := filepath.Join(dir, subdirectory); err == nil && ((!member && (foreign || o.hasSocketInDir())) || (!hasIdentity(dir) && hasIdentity(sub))) {
 		o.dir = sub
 		member, _, err = classify(sub)
 	}

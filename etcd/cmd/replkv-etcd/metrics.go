@@ -56,7 +56,7 @@ func (c storeSeries) Collect(out chan<- prometheus.Metric) {
 	}
 	learner := false
 	for _, m := range st.Members {
-		learner = learner || m.ID == st.ID && m.Nonvoter
+		learner = learner || (m.ID == st.ID && m.Nonvoter)
 	}
 	gauge("etcd_server_has_leader", "1 if this member knows a leader.", oneIf(st.LeaderID != ""))
 	gauge("etcd_server_is_leader", "1 if this member is the leader.", oneIf(st.LeaderID == st.ID))

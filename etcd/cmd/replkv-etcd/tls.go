@@ -224,7 +224,7 @@ func (o *options) dialer(life context.Context, cfg *tls.Config) func(context.Con
 		} else {
 			conn, err = tcp.Dial(ctx, u.Addr())
 		}
-		if err != nil || !u.Secure && !o.listenPeer.AllSecure() {
+		if err != nil || (!u.Secure && !o.listenPeer.AllSecure()) {
 			return conn, err
 		}
 		named := cfg.Clone()

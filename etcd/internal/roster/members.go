@@ -82,7 +82,7 @@ func (r *Roster) parse(texts []string) (endpoint.List, error) {
 		return nil, ErrBadURLs
 	}
 	for _, u := range urls {
-		bare := u.Text == u.Scheme()+"://"+u.Target || u.Unix && u.Text == u.Scheme()+":"+u.Target
+		bare := u.Text == u.Scheme()+"://"+u.Target || (u.Unix && u.Text == u.Scheme()+":"+u.Target)
 		if !bare || len(u.Text) > mostURLBytes || bridge.CheckNewAddr(u.Addr(), u.Unix) != nil || r.cfg.Check(u) != nil {
 			return nil, ErrBadURLs
 		}
@@ -212,7 +212,7 @@ func (r *Roster) Share(ctx context.Context) {
 func (r *Roster) promote(ctx context.Context) {
 	st, entries := r.db.Status(), r.copy()
 	for _, m := range st.Members {
-		running := m.ID == st.ID || st.LeaderID == st.ID && !m.LastContact.IsZero() && !m.Down
+		running := m.ID == st.ID || (st.LeaderID == st.ID && !m.LastContact.IsZero() && !m.Down)
 		if m.Nonvoter && entries[m.ID].Peer.Voter && running {
 			// AddVoter would add a member again that has just been removed.
 			if _, err := r.db.Promote(ctx, m.ID); err != nil {

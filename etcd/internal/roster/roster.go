@@ -175,7 +175,7 @@ func (r *Roster) merge(other table) error {
 	before := r.Entries[r.self.ID]
 	r.Entries.merge(other)
 	e := r.Entries[r.self.ID]
-	r.replaced = r.replaced || e.awaited() && before.About.Version > 0 && !before.awaited()
+	r.replaced = r.replaced || (e.awaited() && before.About.Version > 0 && !before.awaited())
 	if r.db != nil && !r.replaced && (e.About.Version == 0 || e.About.Name != r.self.Name || !slices.Equal(e.About.ClientURLs, r.self.ClientURLs)) {
 		e.About = aboutPart{Version: r.Entries.next(), Name: r.self.Name, ClientURLs: r.self.ClientURLs}
 		r.Entries[r.self.ID], r.unshared = e, true

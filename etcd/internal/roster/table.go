@@ -106,7 +106,7 @@ func isMember(members []replkv.Member, id string) bool {
 func (t table) at(members []replkv.Member, urls endpoint.List) string {
 	for _, m := range members {
 		own := t[m.ID].urls()
-		if len(own) == 0 && urls.Has(m.Addr) || slices.ContainsFunc(own, func(u endpoint.URL) bool { return urls.Has(u.Addr()) }) {
+		if (len(own) == 0 && urls.Has(m.Addr)) || slices.ContainsFunc(own, func(u endpoint.URL) bool { return urls.Has(u.Addr()) }) {
 			return m.ID
 		}
 	}

@@ -64,7 +64,7 @@ func entries(name string, each func(index uint64, command bool)) error {
 	defer f.Close()
 	for r := bufio.NewReader(f); ; {
 		var lengths uint64
-		if err := binary.Read(r, binary.LittleEndian, &lengths); errors.Is(err, io.EOF) || err == nil && lengths == 0 { // the rest is preallocated
+		if err := binary.Read(r, binary.LittleEndian, &lengths); errors.Is(err, io.EOF) || (err == nil && lengths == 0) { // the rest is preallocated
 			return nil
 		} else if err != nil {
 			return err

@@ -89,7 +89,7 @@ func (n *names) update(x *name, host string) {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if dns, ok := errors.AsType[*net.DNSError](err); err == nil || ok && dns.IsNotFound {
+	if dns, ok := errors.AsType[*net.DNSError](err); err == nil || (ok && dns.IsNotFound) {
 		x.ips = ips
 	}
 	close(x.running)

@@ -31,7 +31,7 @@ const (
 
 // Refuses reports whether one side does not accept the other's certificate. Other alerts of TLS may pass.
 func (r Reason) Refuses() bool {
-	return r.Kind == OtherSecret || r.Kind == NoSecret || r.Kind == BadCertificate || r.Kind == RefusedCertificate && strings.Contains(r.Text, "certificate")
+	return r.Kind == OtherSecret || r.Kind == NoSecret || r.Kind == BadCertificate || (r.Kind == RefusedCertificate && strings.Contains(r.Text, "certificate"))
 }
 
 // MayBeCredential reports whether the caller's credential can be the cause.

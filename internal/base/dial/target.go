@@ -17,7 +17,7 @@ func Target(endpoint string) string {
 	}
 	ip, _ := netip.ParseAddr(host)
 	_, notEscaped := url.PathUnescape(endpoint)
-	if ip.Zone() != "" && notEscaped != nil || host == "dns" || host == "unix" || host == "passthrough" {
+	if (ip.Zone() != "" && notEscaped != nil) || host == "dns" || host == "unix" || host == "passthrough" {
 		return "dns:///" + url.PathEscape(endpoint)
 	}
 	return endpoint

@@ -31,7 +31,7 @@ func (r *RoundTrip) Note(took time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	p := &r.current
-	if now := time.Now(); p.samples == 0 || p.samples >= periodSamples && now.Sub(p.began) >= periodLength {
+	if now := time.Now(); p.samples == 0 || (p.samples >= periodSamples && now.Sub(p.began) >= periodLength) {
 		r.previous, *p = *p, period{began: now}
 	}
 	p.samples++

@@ -105,5 +105,5 @@ func Endpoint(text string) (string, error) {
 // Loopback reports whether only the same machine can reach a host.
 func Loopback(host string) bool {
 	ip := net.ParseIP(host)
-	return strings.EqualFold(strings.TrimSuffix(host, "."), "localhost") || ip != nil && ip.IsLoopback()
+	return strings.EqualFold(strings.TrimSuffix(host, "."), "localhost") || (ip != nil && ip.IsLoopback())
 }

@@ -86,7 +86,7 @@ func Size(text string) (int64, error) {
 	switch {
 	case factor == 0:
 		return 0, fmt.Errorf("%q is not a unit of size: use B, KiB, MiB, GiB, TiB, kB, MB, GB or TB", m[2])
-	case factor == 1 && (!bytes.IsInt() || strings.Contains(m[1], ".") && !strings.ContainsAny(m[1], "eE")):
+	case factor == 1 && (!bytes.IsInt() || (strings.Contains(m[1], ".") && !strings.ContainsAny(m[1], "eE"))):
 		return 0, fmt.Errorf("%s is not a whole number of bytes: add a unit such as GiB, and do not separate thousands", m[1])
 	}
 	return whole(bytes, negative)

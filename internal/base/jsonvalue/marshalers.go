@@ -182,7 +182,7 @@ func encodedFields(t reflect.Type) iter.Seq[reflect.StructField] {
 // omitted reports whether JSON leaves out a field because it is zero.
 func omitted(f reflect.StructField, v reflect.Value) bool {
 	tag := f.Tag.Get("json") + ","
-	return (strings.Contains(tag, ",omitzero,") || strings.Contains(tag, ",omitempty,") && v.Kind() != reflect.Struct && v.Kind() != reflect.Array) && v.IsZero()
+	return (strings.Contains(tag, ",omitzero,") || (strings.Contains(tag, ",omitempty,") && v.Kind() != reflect.Struct && v.Kind() != reflect.Array)) && v.IsZero()
 }
 
 var (
@@ -193,7 +193,7 @@ var (
 // skipsMarshaler reports whether JSON calls another marshaler for an addressable value of type t than for any other.
 func skipsMarshaler(t reflect.Type) bool {
 	p := reflect.PointerTo(t)
-	return !t.Implements(jsonMarshaler) && (p.Implements(jsonMarshaler) || p.Implements(textMarshaler) && !t.Implements(textMarshaler))
+	return !t.Implements(jsonMarshaler) && (p.Implements(jsonMarshaler) || (p.Implements(textMarshaler) && !t.Implements(textMarshaler)))
 }
 
 // typeUse is a type, and whether its values are addressable.

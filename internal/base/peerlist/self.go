@@ -32,7 +32,7 @@ func Self(list []kv.Member, id, addr string) (kv.Member, error) {
 	if clean, err := input.Addr(addr); err == nil {
 		addr = clean
 	}
-	i := slices.IndexFunc(list, func(m kv.Member) bool { return strings.EqualFold(m.ID, id) || id == "" && m.Addr == addr })
+	i := slices.IndexFunc(list, func(m kv.Member) bool { return strings.EqualFold(m.ID, id) || (id == "" && m.Addr == addr) })
 	switch {
 	case i < 0 && id == "":
 		return kv.Member{}, fmt.Errorf("no member has the address %s: the list is %s", addr, Format(list...))

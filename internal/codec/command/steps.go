@@ -16,7 +16,7 @@ func Steps(t *kv.Txn) iter.Seq[*kv.Op] {
 func walk(t *kv.Txn, yield func(*kv.Op) bool) bool {
 	for _, branch := range [...][]kv.Op{t.Then, t.Else} {
 		for i := range branch {
-			if op := &branch[i]; !yield(op) || op.Kind == kv.OpTxn && op.Txn != nil && !walk(op.Txn, yield) {
+			if op := &branch[i]; !yield(op) || (op.Kind == kv.OpTxn && op.Txn != nil && !walk(op.Txn, yield)) {
 				return false
 			}
 		}

@@ -97,7 +97,7 @@ func (r Rules) MakeRoom(lease uint64, keys ...string) error {
 		return nil
 	}
 	c, err := r.hintCount(lease)
-	if err != nil || c.checked > 0 && r.Revision < c.checked+1+c.keys/64 {
+	if err != nil || (c.checked > 0 && r.Revision < c.checked+1+c.keys/64) {
 		return err
 	}
 	var stale [][]byte

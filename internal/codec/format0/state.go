@@ -149,7 +149,7 @@ func (s *State) Leases(fn func(Lease) error) error {
 		if len(k) == 8 {
 			l.ID = binary.BigEndian.Uint64(k)
 		}
-		if !f.done() || version != 1 && version != 2 || l.ID == 0 || l.ID > command.MaxLeaseID || l.TTL > command.MaxLongLeaseTTL || l.Remaining > l.TTL {
+		if !f.done() || (version != 1 && version != 2) || l.ID == 0 || l.ID > command.MaxLeaseID || l.TTL > command.MaxLongLeaseTTL || l.Remaining > l.TTL {
 			return corrupt("invalid row of lease %x", k)
 		}
 		return fn(l)
@@ -207,7 +207,7 @@ func decodeChange(k, v []byte) (c Change, deleted bool, err error) {
 	if flags&rowLease != 0 {
 		c.Lease = f.uvarint()
 	}
-	if deleted = flags&rowDeleted != 0; f.short || !valid || deleted && (flags != rowDeleted || len(f.b) > 0) {
+	if deleted = flags&rowDeleted != 0; f.short || !valid || (deleted && (flags != rowDeleted || len(f.b) > 0)) {
 		return c, false, corrupt("invalid row of key %q at revision %d", c.Key, c.Revision)
 	}
 	c.Value = f.b
@@ -243,7 +243,7 @@ func (s *State) Changes(compacted, revision uint64, fn func(c Change, newest boo
 			c.Create, c.Version = c.Revision, 1
 		}
 		// Compacted history may have gaps, because its removal can be interrupted.
-		if c.Revision > revision || c.Revision > compacted && live == (c.Version == 1) {
+		if c.Revision > revision || (c.Revision > compacted && live == (c.Version == 1)) {
 			return corrupt("the change to key %q at revision %d does not fit into the history", c.Key, c.Revision)
 		}
 		c.Key, c.Value = prev.Key, append(prev.Value[:0], c.Value...) // copies, which outlive the row

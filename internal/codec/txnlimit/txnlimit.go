@@ -86,7 +86,7 @@ func reachable(txn *kv.Txn) (s Set) {
 				continue
 			}
 			ranges(op.Range)
-			if op.ReturnPrev || opkind.OfStep(op.Kind).Reads && !op.CountOnly {
+			if op.ReturnPrev || (opkind.OfStep(op.Kind).Reads && !op.CountOnly) {
 				s |= Response
 			}
 			if op.Lease != 0 {

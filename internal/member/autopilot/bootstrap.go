@@ -235,7 +235,7 @@ func chooseClusterToJoin(running []PeerInfo, byLeader bool) ([]PeerInfo, error) 
 			continue
 		}
 		hasLeader := filterPeers(running, (*PeerInfo).hasLeader)
-		if q := running[i]; len(hasLeader) == 0 || len(hasLeader) == len(running) || !byLeader && p.Cluster != q.Cluster {
+		if q := running[i]; len(hasLeader) == 0 || len(hasLeader) == len(running) || (!byLeader && p.Cluster != q.Cluster) {
 			return nil, fmt.Errorf("%s and %s belong to different clusters: stop the members of the wrong one, or take them off the list", min(p.ID, q.ID), max(p.ID, q.ID))
 		}
 		return chooseClusterToJoin(hasLeader, byLeader)

@@ -63,7 +63,7 @@ func (c *Newcomer) InSameEnvironment(own, theirs []ResolvedName, members []kv.Me
 	renamed := c.Arrival == HasMoved && !slices.ContainsFunc(own, findsMember)
 	voters, named := 0, 0
 	for _, m := range members {
-		if m.Nonvoter || m.ID == c.ID && !renamed {
+		if m.Nonvoter || (m.ID == c.ID && !renamed) {
 			continue
 		}
 		voters++

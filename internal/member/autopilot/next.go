@@ -213,7 +213,7 @@ func (r *decisionRound) discoverByList() Step {
 	missing, silent := r.bootstrapBlockers(others)
 	begun := slices.ContainsFunc(others, func(p PeerInfo) bool { return p.hasCluster() && p.ID == founders[0].ID })
 	if founders = slices.DeleteFunc(founders, func(m kv.Member) bool { return slices.Contains(silent, m) }); len(missing) > len(silent) ||
-		len(silent) > 0 && !mayIgnoreUnreachable(r.Archive, r.Voters, len(founders), len(silent)) {
+		(len(silent) > 0 && !mayIgnoreUnreachable(r.Archive, r.Voters, len(founders), len(silent))) {
 		founders = nil
 	}
 	if step, turns := r.restoreStep(founders, begun); turns {

@@ -27,7 +27,7 @@ const FirstCheckTimeout = 5 * time.Minute
 // counts from caughtUp, when the replica caught up after this start. It counts from copied, when the replica received a
 // snapshot, if that is known and earlier, so that restarts do not prolong the wait.
 func FirstCheckTimedOut(now, caughtUp, copied time.Time) bool {
-	return now.Sub(caughtUp) >= FirstCheckTimeout || !copied.IsZero() && now.Sub(copied) >= FirstCheckTimeout
+	return now.Sub(caughtUp) >= FirstCheckTimeout || (!copied.IsZero() && now.Sub(copied) >= FirstCheckTimeout)
 }
 
 // WhyNotReady returns why the new member id must not report itself as ready, or "" if the orchestrator may stop the next

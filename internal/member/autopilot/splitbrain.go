@@ -49,7 +49,7 @@ func (s *Settings) LacksMajority(members []kv.Member) bool {
 func (p *PeerInfo) hasLeader() bool {
 	table := kv.Membership{Members: p.Members}
 	own, in := table.Find(p.ID)
-	return p.Leader.ID != "" || in && !own.Nonvoter && table.Voters() == 1
+	return p.Leader.ID != "" || (in && !own.Nonvoter && table.Voters() == 1)
 }
 
 // checkSplitBrain looks for another cluster among the listed members, and updates Notes.Rivalry. It returns a step if it

@@ -28,7 +28,7 @@ func (d Dispute) IsOpen() bool { return d.Stage == Open }
 
 // Merge returns what a member knows that has heard of both.
 func (d Dispute) Merge(o Dispute) Dispute {
-	if o.Number > d.Number || o.Number == d.Number && o.Stage > d.Stage {
+	if o.Number > d.Number || (o.Number == d.Number && o.Stage > d.Stage) {
 		return o
 	}
 	if o.Number == d.Number && o.IsOpen() && d.IsOpen() {

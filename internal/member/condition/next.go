@@ -142,7 +142,7 @@ func fetch(s *Situation, from []Peer) Step {
 // last. Among the others, the leader does, because it has other work.
 func senders(s *Situation, only []string) []Peer {
 	peers := slices.DeleteFunc(slices.Clone(s.Peers), func(p Peer) bool {
-		return !p.sends() || len(only) > 0 && !slices.Contains(only, p.ID)
+		return !p.sends() || (len(only) > 0 && !slices.Contains(only, p.ID))
 	})
 	rank := func(p Peer) int {
 		switch {

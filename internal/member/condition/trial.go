@@ -19,7 +19,7 @@ func TrialOf(self string, members []Peer, d Dispute) Trial {
 		if p.ID == self && len(p.Sources) == 0 && !d.IsOpen() {
 			return TrialOver // it has applied the whole log itself, or has been compared
 		}
-		if p.ID == self || p.Err == nil && p.Grade.MayCompare() {
+		if p.ID == self || (p.Err == nil && p.Grade.MayCompare()) {
 			votes = append(votes, Vote{ID: p.ID, Sources: p.Sources})
 		}
 	}

@@ -81,7 +81,7 @@ func (b *ballot) promised(term uint64, self string) bool {
 // fails, its guard ends the calling goroutine.
 func (b *ballot) cast(candidate string, req *raft.RequestVoteRequest) bool {
 	last, err := b.log.last()
-	if err != nil || req.LastLogTerm < last.Term || req.LastLogTerm == last.Term && req.LastLogIndex < last.Index {
+	if err != nil || req.LastLogTerm < last.Term || (req.LastLogTerm == last.Term && req.LastLogIndex < last.Index) {
 		return false
 	}
 	if !b.reserve(req.Term, candidate) {

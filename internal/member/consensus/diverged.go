@@ -54,7 +54,7 @@ func (n *Node) CheckSnapshot(ctx context.Context, req *raft.InstallSnapshotReque
 // before them. It reads the log only if the leader repeats committed entries.
 func (n *Node) checkLeaderLog(ctx context.Context, term, prevIndex, prevTerm uint64, entries []*raft.Log) error {
 	r := n.Raft()
-	if r == nil || prevIndex == 0 && len(entries) == 0 {
+	if r == nil || (prevIndex == 0 && len(entries) == 0) {
 		return nil
 	}
 	st, committed := n.cfg.State.State(), r.CommitIndex()
@@ -86,7 +86,7 @@ func (n *Node) checkLeaderLog(ctx context.Context, term, prevIndex, prevTerm uin
 
 // checkTerm checks an entry of the leader against the last applied one. Terms never decrease along a log.
 func (n *Node) checkTerm(st *store.State, index, term uint64) error {
-	if index > 0 && (index <= st.Index && term > st.Term || index >= st.Index && term < st.Term) {
+	if index > 0 && ((index <= st.Index && term > st.Term) || (index >= st.Index && term < st.Term)) {
 		return n.diverged("the leader's entry %d has term %d, but this member has applied entry %d of term %d", index, term, st.Index, st.Term)
 	}
 	return nil
@@ -110,7 +110,7 @@ func (n *Node) compareEntries(entries []*raft.Log, committed uint64) error {
 		if l.Index > committed || n.cfg.Log.GetLog(l.Index, &own) != nil {
 			continue
 		}
-		if own.Term != l.Term || own.Type == raft.LogCommand && l.Type == raft.LogCommand && !bytes.Equal(own.Data, l.Data) {
+		if own.Term != l.Term || (own.Type == raft.LogCommand && l.Type == raft.LogCommand && !bytes.Equal(own.Data, l.Data)) {
 			return n.diverged("the leader's entry %d of term %d differs from this member's committed entry of term %d", l.Index, l.Term, own.Term)
 		}
 	}
@@ -120,7 +120,7 @@ func (n *Node) compareEntries(entries []*raft.Log, committed uint64) error {
 // checkReadIndex checks a leader's commit index against the state from before the request. A leader answers only once it
 // has committed an entry of its own term.
 func (n *Node) checkReadIndex(before *store.State, index, term uint64) error {
-	if index < before.Index || index == before.Index && term != before.Term {
+	if index < before.Index || (index == before.Index && term != before.Term) {
 		return n.diverged("the leader has committed up to entry %d of term %d, but this member has applied entry %d of term %d", index, term, before.Index, before.Term)
 	}
 	return nil

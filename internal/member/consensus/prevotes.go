@@ -37,7 +37,7 @@ func (v *preVotes) decideLocked(term uint64, candidate *vacancy.Report) campaign
 	if term < v.term {
 		return campaign.Decide(s)
 	}
-	if term > v.term || !v.began.IsZero() && time.Since(v.began) > contestGraces*campaign.Decide(s).Grace {
+	if term > v.term || (!v.began.IsZero() && time.Since(v.began) > contestGraces*campaign.Decide(s).Grace) {
 		v.term, v.began, v.backed, v.granted = term, time.Time{}, nil, false
 	}
 	s.Contest = &campaign.Contest{Age: time.Since(v.began), Backed: v.backed, BackedFor: time.Since(v.backedAt), Candidate: candidate}
@@ -86,7 +86,7 @@ func (v *preVotes) ask(id string, term uint64, send func() (granted bool)) (gran
 		delete(v.asking, id)
 	}
 	granted = granted && !v.decideLocked(term, nil).Yields
-	v.granted = v.granted || granted && term == v.term
+	v.granted = v.granted || (granted && term == v.term)
 	return granted, retry
 }
 

@@ -209,7 +209,7 @@ func (d *Dir) Shrink(stateBytes int64) error {
 }
 
 func (d *Dir) resizeBallast(r Supply, want int64, tooLarge bool) error {
-	if want <= d.ballast && !tooLarge || r.Free < r.Reserve+want-d.ballast {
+	if (want <= d.ballast && !tooLarge) || r.Free < r.Reserve+want-d.ballast {
 		return nil
 	}
 	name := d.cfg.path(ballastName)

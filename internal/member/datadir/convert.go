@@ -62,7 +62,7 @@ func (d *Dir) prepareConversion() error {
 	c := d.cfg
 	engine, stateExists, err := c.oldEngine(c.Dir)
 	switch {
-	case err != nil || engine == "" && stateExists:
+	case err != nil || (engine == "" && stateExists):
 		return err
 	case engine == "":
 		return d.prepareWithoutState()

@@ -142,7 +142,7 @@ func (d *stopped) open() (err error) {
 		return err
 	}
 	d.logDamage, d.unreadable = d.missing, d.missing != nil || held.hasGap()
-	if members, err := d.roster(); err != nil || held.lacksOnlyFloor() && d.id.single(members) {
+	if members, err := d.roster(); err != nil || (held.lacksOnlyFloor() && d.id.single(members)) {
 		return err
 	}
 	if missing := held.missing(); missing != "" && d.missing == nil {

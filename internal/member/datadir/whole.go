@@ -70,7 +70,7 @@ func (c *contents) lacksLog() bool {
 
 // lacksState reports whether the state is gone, and the log cannot replace it.
 func (c *contents) lacksState() bool {
-	return c.Applied == 0 && (c.First > 1 || c.Last == 0 && c.Term > 0 && c.floor.Applied > 0)
+	return c.Applied == 0 && (c.First > 1 || (c.Last == 0 && c.Term > 0 && c.floor.Applied > 0))
 }
 
 // hasGap reports whether the log begins after the end of the state.

@@ -25,7 +25,7 @@ func (d *Demand) Idle() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	now := time.Now()
-	if n := d.Calls(); n != d.seen || d.Waiting != nil && d.Waiting() {
+	if n := d.Calls(); n != d.seen || (d.Waiting != nil && d.Waiting()) {
 		d.seen, d.at = n, now
 	}
 	return now.Sub(d.at) >= quietTime

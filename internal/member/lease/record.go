@@ -132,7 +132,7 @@ func (l *Lessor) takeRecordingLocked(r *round, now time.Time) {
 		return
 	}
 	for x := range l.table.Walk(&rec.cursor, min(walkStep, maxWork-int(r.work))) {
-		if x.Runs() || l.leases[x.ID] == nil && l.idleDeadlineLocked(&x).Sub(now) >= x.TTL {
+		if x.Runs() || (l.leases[x.ID] == nil && l.idleDeadlineLocked(&x).Sub(now) >= x.TTL) {
 			continue
 		}
 		if e := l.entryLocked(x.ID); (!e.reset || l.sealedLocked(e)) && !e.revoking && e.deadline.Sub(now) < e.TTL {

@@ -40,7 +40,7 @@ func (g *Group) Ask(ctx context.Context, req *peerpb.ChangeRequest) (table kv.Me
 		}
 		return err
 	}, func(err error) bool {
-		return asked != "" && req.GetConditional() || req.GetKind() != peerpb.ChangeKind_CHANGE_MEMBERS && !retriable(err)
+		return (asked != "" && req.GetConditional()) || (req.GetKind() != peerpb.ChangeKind_CHANGE_MEMBERS && !retriable(err))
 	})
 	if why := transport.RefusedAs(err); why != nil {
 		err = fmt.Errorf("%w accepts requests from %s: %v", kv.ErrNoLeader, g.cfg.ID, why)

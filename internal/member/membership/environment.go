@@ -121,7 +121,7 @@ func (e *environment) namesToJoin() *peerpb.Names {
 	}
 	// A name that resolves to one member may be that member's own, or this environment's with one stale record.
 	names := e.ownNames()
-	names.Listed = names.Listed || time.Since(e.began) < timeouts.BeListed.Of(e.timeout) && slices.ContainsFunc(e.join, isName)
+	names.Listed = names.Listed || (time.Since(e.began) < timeouts.BeListed.Of(e.timeout) && slices.ContainsFunc(e.join, isName))
 	return names
 }
 

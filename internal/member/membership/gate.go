@@ -91,7 +91,7 @@ func (t *gate) holds(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, g.patience())
 	defer cancel()
 	asked := slices.DeleteFunc(table.Members, func(m kv.Member) bool {
-		return m.ID == g.cfg.ID || m.ID != leader && (m.Nonvoter || !self.Nonvoter)
+		return m.ID == g.cfg.ID || (m.ID != leader && (m.Nonvoter || !self.Nonvoter))
 	})
 	rows, answers := g.askRows(ctx, asked)
 	word := autopilot.LeaderReadinessReply{SendsResult: g.peers.Get(leader).Release.Format >= command.Format4}

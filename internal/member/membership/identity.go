@@ -131,7 +131,7 @@ func (g *Group) works() bool {
 func (g *Group) expel(incarnation [16]byte, why error) {
 	switch id := g.cfg.Dir.Identity; {
 	case incarnation != id.Claim().Incarnation || g.standing.get().Out != nil: // old news
-	case g.cfg.Voters == 0 || g.Lineage() == [16]byte{} && !g.blank():
+	case g.cfg.Voters == 0 || (g.Lineage() == [16]byte{} && !g.blank()):
 		g.refuse(why)
 	default:
 		g.setOut(withoutOutcome(why))

@@ -40,7 +40,7 @@ func (g *Group) Report() Report {
 	if g.cfg.FindAddr && s.Addr == "" && s.AddrErr == nil {
 		r.Unlocated = fmt.Errorf("it is looking up %s", strings.Join(g.cfg.Join, ", "))
 	}
-	if g.settings.Search == autopilot.ByList || s.Foreign != nil && len(g.Members()) < g.cfg.Voters { // a name may have a stale record for a moment
+	if g.settings.Search == autopilot.ByList || (s.Foreign != nil && len(g.Members()) < g.cfg.Voters) { // a name may have a stale record for a moment
 		r.Foreign = s.Foreign
 	}
 	if s.Out != nil {
@@ -82,7 +82,7 @@ func (g *Group) awaitAllVoters() error {
 // lacksVoters returns an error while a cluster from a name or from an archive has never been written to, and has too few voters.
 func (g *Group) lacksVoters() error {
 	s := g.standing.get()
-	unused := s.Restored || g.cfg.Names != nil && g.cfg.Dir.State.State().Revision <= 1
+	unused := s.Restored || (g.cfg.Names != nil && g.cfg.Dir.State.State().Revision <= 1)
 	if !unused || s.HadAllVoters || !g.Joined() || g.Lineage() == [16]byte{} {
 		return nil
 	}

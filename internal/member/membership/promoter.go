@@ -149,7 +149,7 @@ func (s *promoter) carryOut(table kv.Membership, what, id string, change func(co
 // avoidLeading implements Config.AvoidLeading.
 func (s *promoter) avoidLeading(table kv.Membership) {
 	g := s.g
-	if !g.cfg.AvoidLeading || !g.cfg.Node.LastElection().Planned && time.Since(s.passed) < g.takes(timeouts.PassOnBack) ||
+	if !g.cfg.AvoidLeading || (!g.cfg.Node.LastElection().Planned && time.Since(s.passed) < g.takes(timeouts.PassOnBack)) ||
 		time.Since(s.passed) < g.takes(timeouts.PassOn) {
 		return
 	}

@@ -133,11 +133,11 @@ func (s *discovery) unanswered(addr string, began time.Time, err error) {
 			name = m.ID
 		}
 	}
-	if name == addr && g.cfg.Names != nil || g.cfg.Ctx.Err() != nil {
+	if (name == addr && g.cfg.Names != nil) || g.cfg.Ctx.Err() != nil {
 		return // replicas come and go
 	}
 	// raft's own requests tell more, but a non-voter makes none.
-	if p := g.peers.Get(name); p.Contact.IsZero() || p.Err == nil && p.Contact.Before(began) {
+	if p := g.peers.Get(name); p.Contact.IsZero() || (p.Err == nil && p.Contact.Before(began)) {
 		g.note(name, err)
 	}
 }

@@ -20,7 +20,7 @@ const MaxMembers = 100
 func checkAdd(table kv.Membership, m kv.Member, toBeVoter bool) (listed bool, err error) {
 	for _, x := range table.Members {
 		switch {
-		case x.ID == m.ID && x.Addr == m.Addr && (!m.Nonvoter || x.Nonvoter && !toBeVoter):
+		case x.ID == m.ID && x.Addr == m.Addr && (!m.Nonvoter || (x.Nonvoter && !toBeVoter)):
 			return true, nil
 		case x.ID == m.ID && x.Addr == m.Addr:
 			return false, fmt.Errorf("%w: %s is already a voter, or will become one", kv.ErrConflict, m.ID)

@@ -92,7 +92,7 @@ func (g *Group) noteRegistered() {
 	g.standing.change(func(s *autopilot.Standing) {
 		if registered(s) {
 			s.Registered, s.Unconfirmed = time.Now(), ""
-			s.FirstCheckDone = s.FirstCheckDone || s.Gate == autopilot.NoGate && len(g.cfg.Dir.Sources()) == 0 // it has caught up with its own state
+			s.FirstCheckDone = s.FirstCheckDone || (s.Gate == autopilot.NoGate && len(g.cfg.Dir.Sources()) == 0) // it has caught up with its own state
 			g.cfg.Go(g.recordRegistered)
 		}
 	})

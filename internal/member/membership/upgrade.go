@@ -204,7 +204,7 @@ func (g *Group) upgradeByItself() {
 func (g *Group) mayConfirm() bool {
 	_, _, self := g.cfg.Node.Leader()
 	return self && !g.anyPeer(func(p tracker.Peer) bool {
-		return p.Err != nil || p.Release.Format != 0 && p.Release.Format <= g.Format()
+		return p.Err != nil || (p.Release.Format != 0 && p.Release.Format <= g.Format())
 	})
 }
 

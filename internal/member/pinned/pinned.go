@@ -83,7 +83,7 @@ func (f *FS) check() error {
 	}
 	for _, p := range f.pinned() {
 		now, err := os.Stat(p.dir.Name())
-		if errors.Is(err, iofs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || err == nil && !os.SameFile(now, p.info) {
+		if errors.Is(err, iofs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || (err == nil && !os.SameFile(now, p.info)) {
 			err = fmt.Errorf("the directory %s was deleted, moved or replaced while the store was open; end this process before you open that store again, and stop a program before you change its directory", p.dir.Name())
 			if f.moved.CompareAndSwap(nil, &err) && f.onMoved != nil {
 				f.onMoved(err)

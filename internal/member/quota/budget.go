@@ -60,7 +60,7 @@ func (b *budget) releasedSoFar() int64 {
 func (b *budget) measured(disk datadir.Supply, released int64, peers int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.tight.Store(disk.Total > 0 && disk.Free < disk.Reserve+ample || b.limit.active.Load())
+	b.tight.Store((disk.Total > 0 && disk.Free < disk.Reserve+ample) || b.limit.active.Load())
 	b.disk, b.seen, b.peers = disk, released, int64(peers)
 	if disk.Free >= disk.Reserve {
 		b.deep = 0

@@ -171,7 +171,7 @@ func (l *peerLimit) fits(c *Claim, n need) (now, later bool) {
 // at once, because smaller ones could overtake them for ever.
 func (b *budget) peersRefuseLocked(c *Claim, n need, at time.Time) bool {
 	now, later := b.limit.fits(c, n)
-	return !later || !now && !c.waits.IsZero() && at.Sub(c.waits) >= wordLasts
+	return !later || (!now && !c.waits.IsZero() && at.Sub(c.waits) >= wordLasts)
 }
 
 func (b *budget) hearPeers(room int64, now time.Time) {

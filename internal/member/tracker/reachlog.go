@@ -51,7 +51,7 @@ func (n *Table) logReach(id string, x *Peer) {
 	}
 	absent := isAbsence(x.Err)
 	// A follower may not call a peer between two of its restarts. A call from that peer shows that the earlier absence has ended.
-	if absent && (l.absence.IsZero() || x.Stopping && x.Called.After(l.absence)) {
+	if absent && (l.absence.IsZero() || (x.Stopping && x.Called.After(l.absence))) {
 		l.absence, l.excused = now, now.Add(n.excuse(x))
 		if l.excused.After(now) {
 			n.log.Info("waiting for a peer", "peer", id, "why", dial.PlainCause(x.Err))

@@ -26,7 +26,7 @@ func (p Peer) Follows(now time.Time, timeout time.Duration) bool {
 // Down reports whether the verdict names the peer as not answering the leader.
 func (p Peer) Down(now time.Time, timeout time.Duration) bool {
 	quiet := now.Sub(p.Contact) > timeouts.SilentFollower.Of(timeout)
-	return !p.Follows(now, timeout) && (quiet || !p.Full && p.failedBefore(now, timeout))
+	return !p.Follows(now, timeout) && (quiet || (!p.Full && p.failedBefore(now, timeout)))
 }
 
 func (p Peer) failedBefore(now time.Time, timeout time.Duration) bool {
@@ -42,7 +42,7 @@ func (p *progress) KeepsUp(now time.Time, timeout time.Duration) bool {
 // its directory, must have kept up for a while, and must be fit. last is the leader's last index.
 func (p Peer) Lacks(registered bool, last uint64, now time.Time, timeout time.Duration) string {
 	switch {
-	case p.Contact.IsZero() || p.Err != nil && now.Sub(p.Contact) > timeout:
+	case p.Contact.IsZero() || (p.Err != nil && now.Sub(p.Contact) > timeout):
 		return fmt.Sprintf("it is unreachable: %v", p.Err)
 	case p.Stopping:
 		return "it is stopping"
@@ -68,7 +68,7 @@ func (p Peer) Silent(now time.Time, limit time.Duration) bool {
 
 // Unreached is like Silent, but also counts the time before this member began to lead, if its requests failed then.
 func (p Peer) Unreached(now time.Time, limit time.Duration) bool {
-	return p.Silent(now, limit) || !p.failing.IsZero() && now.Sub(p.failing) > limit
+	return p.Silent(now, limit) || (!p.failing.IsZero() && now.Sub(p.failing) > limit)
 }
 
 // Lags reports whether a peer has not kept up with this leader, for more than moments, for longer than limit.

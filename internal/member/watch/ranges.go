@@ -114,7 +114,7 @@ func (t *interval) without(n *interval) (before, after *interval) {
 		return nil, nil
 	case t == n:
 		return t.left, t.right
-	case t.from < n.from || t.from == n.from && t.serial < n.serial:
+	case t.from < n.from || (t.from == n.from && t.serial < n.serial):
 		t.right, after = t.right.without(n)
 		return t.extend(), after
 	}

@@ -104,7 +104,7 @@ func (w *Watcher) own(s *shared) kv.Change {
 	out, events := kv.Change{Revision: s.Revision}, s.candidates(&w.o)
 	copies := !w.o.Shared
 	wants := func(e *kv.Event) bool {
-		return len(events) == 1 || w.o.Range.Contains(e.Item.Key) && w.o.Wants(e.Kind) // the hub has checked that w wants at least one event
+		return len(events) == 1 || (w.o.Range.Contains(e.Item.Key) && w.o.Wants(e.Kind)) // the hub has checked that w wants at least one event
 	}
 	whole := !copies
 	for i := 0; whole && i < len(events); i++ {

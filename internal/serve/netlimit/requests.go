@@ -142,7 +142,7 @@ func (l *Listener) judge() {
 		if waits {
 			c.grew.Store(now) // it gets all of silentAfter afterwards
 		}
-		waits = waits || c != first && clientsWait && all.exceeds(own) && !c.peer.Load()
+		waits = waits || (c != first && clientsWait && all.exceeds(own) && !c.peer.Load())
 		c.pauseLocked(waits)
 		if !waits && all.exceeds(own) && now-c.grew.Load() > int64(silentAfter) {
 			stuck = c

@@ -59,7 +59,7 @@ func (c *conn) send(ctx context.Context, m proto.Message) error {
 			shrank, least = time.Now(), now
 		}
 		fits, still := l.unread.Load()+n <= l.MostUnread, time.Since(shrank)
-		if fits && (c.unread.size() == 0 || still > stalledAfter) || still > roomPatience {
+		if (fits && (c.unread.size() == 0 || still > stalledAfter)) || still > roomPatience {
 			c.expectReading(n)
 			break
 		}
@@ -84,7 +84,7 @@ func (c *conn) expectReading(n int64) { c.moved.Store(c.owner.now() + 10*n) }
 // hasRoom reports whether a response of n bytes may be sent without regard to the others.
 func (c *conn) hasRoom(n int64) bool {
 	l, memory := c.owner, bufferBytes(n)
-	if total := l.unread.Load() + memory; total <= maxUnread || n <= smallResponse && total <= l.MostUnread {
+	if total := l.unread.Load() + memory; total <= maxUnread || (n <= smallResponse && total <= l.MostUnread) {
 		return true
 	}
 	l.mu.Lock()
@@ -154,7 +154,7 @@ func (l *Listener) relieve() {
 		total += c.unread.size()
 	}
 	for c := range l.conns {
-		if n := c.unread.size(); n > most && (total > l.MostUnread || total > maxUnread && c.moved.Load() <= stalled) {
+		if n := c.unread.size(); n > most && (total > l.MostUnread || (total > maxUnread && c.moved.Load() <= stalled)) {
 			worst, most = c, n
 		}
 	}

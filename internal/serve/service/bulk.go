@@ -94,7 +94,7 @@ func (b bulk) txn(ctx context.Context, t *kv.Txn, res *kv.TxnResult, rev kv.Revi
 				read += b.txn(ctx, op.Txn, step.Txn, rev, err)
 			case opkind.OfStep(op.Kind).Deletes:
 				b.deleted(ctx, "Txn", op.Range, step.Count, rev, err)
-			case len(step.Items) >= audit.ManyKeys || len(step.Items) > 0 && isAll(op.Range):
+			case len(step.Items) >= audit.ManyKeys || (len(step.Items) > 0 && isAll(op.Range)):
 				b.read(ctx, "Txn", op.Range)
 			default:
 				read += len(step.Items)
@@ -108,7 +108,7 @@ func (b bulk) Write(ctx context.Context, batch *session.RemoteBatch) ([]session.
 	results, err := b.Backend.Write(ctx, batch)
 	for i := range batch.Writes {
 		w := &batch.Writes[i]
-		if w.Refused != nil || w.Kind != command.DeleteRange && w.Kind != command.Txn {
+		if w.Refused != nil || (w.Kind != command.DeleteRange && w.Kind != command.Txn) {
 			continue
 		}
 		res := session.RemoteResult{Err: err}

@@ -58,7 +58,7 @@ func (c *Catalog) LinkTimelines() {
 // cluster has never relied on it.
 func (c *Catalog) AllowUnverifiedBases() {
 	for _, t := range c.Listed {
-		if len(t.Checksums) == 0 && (len(c.Timelines) == 0 || len(t.Chunks) > 0 && t.ParentPlan == nil) {
+		if len(t.Checksums) == 0 && (len(c.Timelines) == 0 || (len(t.Chunks) > 0 && t.ParentPlan == nil)) {
 			t.Checksums = map[string]*Object{}
 			for _, o := range t.Bases {
 				t.Checksums[o.Name] = o

@@ -178,7 +178,7 @@ func (c *TimelineObjects) newestRevision() kv.Revision { return c.NewestObject()
 func (c *TimelineObjects) DescribeMissing(ranges []*RestorableRange) string {
 	furthest, newest := c.NewestObject(), Last(ranges)
 	switch {
-	case furthest == nil || newest != nil && newest.LastObject().Index >= furthest.Index:
+	case furthest == nil || (newest != nil && newest.LastObject().Index >= furthest.Index):
 		return ""
 	case furthest.Kind == Base:
 		return furthest.Name + " is missing"

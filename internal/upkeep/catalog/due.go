@@ -95,5 +95,5 @@ func (b BasePolicy) BaseDue(meta Metadata, p *Plan) bool {
 		interval = min(interval, b.Retention/2)
 	}
 	// Replaying a byte of log takes at least twice as long as loading a byte of a base backup.
-	return cost > max(b.MinReplayCost, base.Size/2) || p.LastObject().Revision > base.Revision && b.Now.Sub(base.Modified) > interval
+	return cost > max(b.MinReplayCost, base.Size/2) || (p.LastObject().Revision > base.Revision && b.Now.Sub(base.Modified) > interval)
 }

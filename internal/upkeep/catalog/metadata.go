@@ -229,7 +229,7 @@ func (meta Metadata) Descendants(timeline string) []string {
 		return nil
 	}
 	return meta.TimelinesWhere(func(name string) bool {
-		return meta.hasHadLeader(name) && (meta.OriginOf(name).Timeline == timeline || !meta.Historical[name] && meta.descendsFrom(name, timeline))
+		return meta.hasHadLeader(name) && (meta.OriginOf(name).Timeline == timeline || (!meta.Historical[name] && meta.descendsFrom(name, timeline)))
 	})
 }
 

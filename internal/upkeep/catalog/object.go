@@ -156,7 +156,7 @@ func ParseObject(listed archive.Object) *Object {
 	_, err := fmt.Sscanf(nameSeparators.Replace(fields), "%d %d %d %d %d %d %d %d %x %x %x %x %s",
 		&o.Index, &o.FirstIndex, &o.Revision, &o.Format, &o.At, &before, &after, &o.MaxClockStepBack, &o.Chain, &o.Fingerprint, &o.Key, &o.Nonce, &o.Kind)
 	o.Earliest, o.Latest = o.At-before, o.At+after
-	if err != nil || o.Kind != Base && o.Kind != Chunk || o.FirstIndex == 0 || o.FirstIndex > o.Index || o.MakeName() != o.Name {
+	if err != nil || (o.Kind != Base && o.Kind != Chunk) || o.FirstIndex == 0 || o.FirstIndex > o.Index || o.MakeName() != o.Name {
 		return nil
 	}
 	return o

@@ -144,7 +144,7 @@ func PlanTime(t *TimelineObjects, at UnixNanos, entries EntryReader) (*Plan, err
 			first += 2 // skip the branch point, and the bootstrap entry after it, which has no timestamp of its own
 		}
 		consider := func(index uint64, time UnixNanos) {
-			if time <= at && index >= first && (time > best.at || time == best.at && index > best.index) {
+			if time <= at && index >= first && (time > best.at || (time == best.at && index > best.index)) {
 				best.in, best.index, best.at = s, index, time
 			}
 		}
@@ -152,7 +152,7 @@ func PlanTime(t *TimelineObjects, at UnixNanos, entries EntryReader) (*Plan, err
 			consider(o.Index, o.At)
 		}
 		for _, o := range s.chunks {
-			if o.Earliest > at || o.Latest < best.at || o.Latest == o.At && o.At <= at {
+			if o.Earliest > at || o.Latest < best.at || (o.Latest == o.At && o.At <= at) {
 				continue
 			}
 			if err := entries(o, func(l *raft.Log) { consider(l.Index, TimeOf(l)) }); err != nil {
@@ -160,7 +160,7 @@ func PlanTime(t *TimelineObjects, at UnixNanos, entries EntryReader) (*Plan, err
 			}
 		}
 	}
-	if best.in == nil || best.index == best.in.LastObject().Index && best.at < at { // nothing is known about the time after the range's end
+	if best.in == nil || (best.index == best.in.LastObject().Index && best.at < at) { // nothing is known about the time after the range's end
 		return nil, nil
 	}
 	return best.in.planToIndex(t, best.index, best.index), nil

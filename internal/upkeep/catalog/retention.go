@@ -121,7 +121,7 @@ func (e *PruneInput) obsoleteRecords() (names []string) {
 		t := e.Catalog.Listed[c.Timeline]
 		related := (c.Origin.Timeline == own || meta.descendsFrom(own, c.Origin.Timeline)) && !meta.descendsFrom(own, c.Timeline)
 		unused := t != nil && t.NewestObject() == nil && len(t.Bases) == 0 && !c.Split && related && meta.recordStoredAt(c.Timeline).Before(cutoff)
-		if unused || c.Timeline == own && c.compare(e.OwnRecord) < 0 {
+		if unused || (c.Timeline == own && c.compare(e.OwnRecord) < 0) {
 			names = append(names, c.Name)
 		}
 	}
@@ -153,7 +153,7 @@ func (e *PruneInput) prunedTogether(tip *TimelineObjects) []*TimelineObjects {
 	meta, ancestors, child := e.Catalog.Metadata, []*TimelineObjects{tip}, tip.Name
 	for _, o := range meta.Ancestry(tip.Name) {
 		t := e.Catalog.Listed[o.Timeline]
-		if meta.sharedWithConcurrentWriter(o.Timeline) || t == nil && !meta.Historical[o.Timeline] || t != nil && (!meta.Continues(child, t) || meta.retentionOf(t.Name) <= 0) {
+		if meta.sharedWithConcurrentWriter(o.Timeline) || (t == nil && !meta.Historical[o.Timeline]) || (t != nil && (!meta.Continues(child, t) || meta.retentionOf(t.Name) <= 0)) {
 			break
 		}
 		ancestors, child = append(ancestors, t), o.Timeline

@@ -15,7 +15,7 @@ import (
 // continuedParent returns the parent of the timeline child if child has replaced it with all of its changes, or "".
 func (c *Catalog) continuedParent(child string) string {
 	name := c.Metadata.OriginOf(child).Timeline
-	if parent := c.Find(name); parent != nil && c.Metadata.Continues(child, parent) || c.Listed[name] == nil && c.Metadata.Historical[name] {
+	if parent := c.Find(name); (parent != nil && c.Metadata.Continues(child, parent)) || (c.Listed[name] == nil && c.Metadata.Historical[name]) {
 		return name
 	}
 	return ""
@@ -25,7 +25,7 @@ func (c *Catalog) continuedParent(child string) string {
 // ends at the first restore that was not automatic.
 func (c *Catalog) predecessors(name string, selfOnly bool) (names []string) {
 	for _, o := range c.Metadata.Ancestry(name) {
-		if name = c.continuedParent(name); name == "" || selfOnly && !o.AutoRestored {
+		if name = c.continuedParent(name); name == "" || (selfOnly && !o.AutoRestored) {
 			break
 		}
 		names = append(names, name)
@@ -77,7 +77,7 @@ func (c *Catalog) Retire(names []string) (r Retirement, err error) {
 	// Keep the predecessors of the remaining branches, and of restored clusters that have uploaded nothing yet.
 	var kept []string
 	for _, name := range c.Metadata.TimelinesWhere(func(name string) bool {
-		return !retired[name] && (c.Find(name) == nil && c.Metadata.hasHadLeader(name) || slices.Contains(remaining, c.Find(name)))
+		return !retired[name] && ((c.Find(name) == nil && c.Metadata.hasHadLeader(name)) || slices.Contains(remaining, c.Find(name)))
 	}) {
 		kept = append(kept, c.predecessors(name, false)...)
 	}

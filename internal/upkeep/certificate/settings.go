@@ -78,7 +78,7 @@ func (c Settings) Validate(addr string) error {
 	case t == nil && !c.Insecure:
 		return fmt.Errorf("%w: the member has an address, but Secret is empty and there is no PeerTLS: set one of them, or set InsecurePeers to let anyone who can reach %s act as a member",
 			kv.ErrInvalidConfig, addr)
-	case c.Insecure && (t != nil && t.ClientCAs != nil || c.CAs != nil || c.ID != nil): // PeerTLS alone only encrypts
+	case c.Insecure && ((t != nil && t.ClientCAs != nil) || c.CAs != nil || c.ID != nil): // PeerTLS alone only encrypts
 		return fmt.Errorf("%w: InsecurePeers accepts any caller as a member, so it cannot be combined with PeerCAs, PeerID, or ClientCAs in PeerTLS", kv.ErrInvalidConfig)
 	case t == nil:
 		return nil

@@ -68,7 +68,7 @@ func (w *Watch) Check(own *tls.Certificate) {
 	w.fault = why
 	w.mu.Unlock()
 	invalid, _ := errors.AsType[x509.CertificateInvalidError](err)
-	if err != nil && (old == "" || old != why && invalid.Reason != x509.Expired) { // that text contains the time
+	if err != nil && (old == "" || (old != why && invalid.Reason != x509.Expired)) { // that text contains the time
 		w.log.Warn("the other members will refuse this member's certificate", "error", err)
 	}
 }

@@ -182,7 +182,7 @@ func aboutMember(id, problem string) string {
 func (r *Report) serving(v Voters, managed bool, either func(replkv, etcd string) string) {
 	var worst *Row // the member to deal with first
 	for _, m := range r.Members {
-		if m.advice != "" && (worst == nil || worst.Up && !m.Up) {
+		if m.advice != "" && (worst == nil || (worst.Up && !m.Up)) {
 			worst = m
 		}
 	}

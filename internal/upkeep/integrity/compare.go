@@ -175,7 +175,7 @@ func (c *comparer) due(subject peerpb.Subject) *difference {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	d := c.differences[subject]
-	if d == nil || d.disputed && time.Since(d.checked) < c.cfg.takes(timeouts.CompareDispute) {
+	if d == nil || (d.disputed && time.Since(d.checked) < c.cfg.takes(timeouts.CompareDispute)) {
 		return nil
 	}
 	d.checked = time.Now()

@@ -122,7 +122,7 @@ func (c *comparer) compareItems(ctx context.Context, w *itemWalk) *round {
 		slices.Sort(absent)
 		absent = slices.Compact(absent)
 		r.absent, r.unknown = absent, unknown
-		if !ok || r.difference != nil || c.unfit(w.pastDamage, r) != nil || r.own.unknown != nil && !r.own.damaged() {
+		if !ok || r.difference != nil || c.unfit(w.pastDamage, r) != nil || (r.own.unknown != nil && !r.own.damaged()) {
 			return r
 		}
 		items += slice.own.items
@@ -131,8 +131,8 @@ func (c *comparer) compareItems(ctx context.Context, w *itemWalk) *round {
 			c.status.Items = int64(items)
 			c.mu.Unlock()
 		}
-		if from = next; last || w.to != "" && from >= w.to {
-			c.forget(peerpb.Subject_SUBJECT_ITEMS, absent, majority, func(d *difference) bool { return d.from >= w.from && (last || d.to != "" && d.to <= from) })
+		if from = next; last || (w.to != "" && from >= w.to) {
+			c.forget(peerpb.Subject_SUBJECT_ITEMS, absent, majority, func(d *difference) bool { return d.from >= w.from && (last || (d.to != "" && d.to <= from)) })
 			return r
 		}
 		busy := float64(c.cfg.Dir.State.State().Revision-revision) > busyRevisions*time.Since(began).Seconds()
@@ -170,7 +170,7 @@ func (c *comparer) askSlice(ctx context.Context, w *itemWalk, from string) (r *r
 				silent = append(silent, a.ID)
 			}
 		}
-		if r.difference != nil || r.ownDamage() != nil && !r.own.damaged() || len(silent) == len(w.skip) {
+		if r.difference != nil || (r.ownDamage() != nil && !r.own.damaged()) || len(silent) == len(w.skip) {
 			break
 		}
 	}

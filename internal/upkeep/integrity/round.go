@@ -197,7 +197,7 @@ func tally(self string, req *peerpb.CompareRequest, answers []answer) *round {
 		return r
 	}
 	for _, v := range cast {
-		if r.own.unknown == nil && v.Hash != r.own.sum || r.own.unknown != nil && !slices.Contains(r.majority, v.ID) {
+		if (r.own.unknown == nil && v.Hash != r.own.sum) || (r.own.unknown != nil && !slices.Contains(r.majority, v.ID)) {
 			r.others = append(r.others, v.ID)
 		}
 	}
@@ -218,5 +218,5 @@ func tally(self string, req *peerpb.CompareRequest, answers []answer) *round {
 // undecided reports whether a smaller part of the items might get the vote of a damaged member, and needs it.
 func (r *round) undecided() bool {
 	return r.majority == nil && len(r.absent) < len(r.answers) &&
-		(r.own.damaged() || r.difference != nil && slices.ContainsFunc(r.answers, func(a answer) bool { return a.damaged() }))
+		(r.own.damaged() || (r.difference != nil && slices.ContainsFunc(r.answers, func(a answer) bool { return a.damaged() })))
 }

@@ -46,7 +46,7 @@ func (t *trial) advance(generation uint64, now condition.Trial, electionTimeout 
 	} else if t.stalled.IsZero() {
 		t.stalled = time.Now()
 	}
-	t.over = now == condition.TrialOver || now == condition.TrialStalled && time.Since(t.stalled) >= timeouts.Gone.Of(electionTimeout)
+	t.over = now == condition.TrialOver || (now == condition.TrialStalled && time.Since(t.stalled) >= timeouts.Gone.Of(electionTimeout))
 	return now == condition.TrialDue
 }
 

@@ -201,7 +201,7 @@ func (t *Touches) Add(key string) {
 		t.folders = map[string]bool{}
 	}
 	for depth, folder := range folders(key) {
-		if len(t.folders) < maxFolders || depth == 0 && len(t.folders) < 2*maxFolders {
+		if len(t.folders) < maxFolders || (depth == 0 && len(t.folders) < 2*maxFolders) {
 			t.folders[folder] = true
 		}
 	}

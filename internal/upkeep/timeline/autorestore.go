@@ -97,7 +97,7 @@ func (r *AutoRestorer) attempt(ctx context.Context, s *activityDetector, quietPe
 			return nil, err
 		}
 	default: // a running cluster may upload its first liveness marker before its owner record
-		if markers, err := listLivenessMarkers(ctx, s.bucket, 1); err != nil || len(markers) == 0 && r.Archive.Timeline == "" {
+		if markers, err := listLivenessMarkers(ctx, s.bucket, 1); err != nil || (len(markers) == 0 && r.Archive.Timeline == "") {
 			return nil, err
 		}
 	}

@@ -36,7 +36,7 @@ func (w *writer) startLeaderlessBase(ctx context.Context) error {
 		}
 		return err
 	case w.cfg.Failing.Pause(string(baseTask)) > 0:
-	case !w.flushesAlone.Load() && time.Since(w.began) < leaderlessBaseDelay || w.plan == nil && own.NewestObject() != nil && own.NewestObject().Index >= index:
+	case (!w.flushesAlone.Load() && time.Since(w.began) < leaderlessBaseDelay) || (w.plan == nil && own.NewestObject() != nil && own.NewestObject().Index >= index):
 		if w.plan == nil {
 			w.record = nil // read the archive again, because another member may have added a base backup
 		}

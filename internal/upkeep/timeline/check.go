@@ -34,8 +34,8 @@ type unlistedChunk struct {
 // verifyUploads checks that the bucket lists the newly uploaded chunks. Periodically, and during shutdown, it checks all
 // objects that a restore needs. If one is missing or comes from another cluster's log, it resets the writer.
 func (w *writer) verifyUploads(ctx context.Context) (err error) {
-	whole := w.stopping.Load() || !time.Now().Before(w.nextFullCheck) || w.plan != nil && w.suspectUpTo() > w.plan.Timeline.SuspectUpTo
-	if w.plan == nil || !whole && len(w.unlisted) == 0 {
+	whole := w.stopping.Load() || !time.Now().Before(w.nextFullCheck) || (w.plan != nil && w.suspectUpTo() > w.plan.Timeline.SuspectUpTo)
+	if w.plan == nil || (!whole && len(w.unlisted) == 0) {
 		return nil
 	}
 	if !whole && len(w.plan.Chunks) > 0 {

@@ -187,9 +187,9 @@ func (w *writer) recordOutdated() bool {
 		// From format 4 on, all members find the record by the history ID, so a new member's directory needs no new record.
 		identities = []string{catalog.IdentityHash(st.Lineage())}
 	}
-	lost := !meta.IncludesRecord(c) && (time.Since(w.recordStoredAt) > 2*checkInterval || listedAt.After(w.recordStoredAt) && slices.Contains(meta.Damaged, c.Name))
+	lost := !meta.IncludesRecord(c) && (time.Since(w.recordStoredAt) > 2*checkInterval || (listedAt.After(w.recordStoredAt) && slices.Contains(meta.Damaged, c.Name)))
 	challenged := listedAt.Sub(w.recordStoredAt) > checkInterval/2 && meta.HasNewerRestoreAttempt(c.Timeline)
-	return lost || challenged || !c.HasIdentities(identities) || c.Origin.Timeline == "" && w.loadRestoreRecord().Timeline != "" || c.Retention != w.retention(c.Retention) ||
+	return lost || challenged || !c.HasIdentities(identities) || (c.Origin.Timeline == "" && w.loadRestoreRecord().Timeline != "") || c.Retention != w.retention(c.Retention) ||
 		c.Version < layoutFor(st.Format())
 }
 

@@ -114,12 +114,12 @@ func (w *concurrentWriterDetector) listTimelines(ctx context.Context, meta catal
 			w.appeared[name] = true
 		}
 		ancestor := before != nil && meta.Continues(own, before)
-		active := !ancestor && branches[name] || w.appeared[name] && before != nil && before.NewestObject() == nil
+		active := (!ancestor && branches[name]) || (w.appeared[name] && before != nil && before.NewestObject() == nil)
 		switch checked := w.listedTimeline(name); {
 		case name == own:
 		case checked != nil:
 			tips[name] = checked
-		case before != nil && (meta.Retired[name] || !due && !active):
+		case before != nil && (meta.Retired[name] || (!due && !active)):
 			tips[name] = before
 		default:
 			if tips[name], err = w.reader.listTimeline(ctx, meta, name, 0, catalog.AnyIndex); err != nil {

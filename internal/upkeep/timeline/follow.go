@@ -35,7 +35,7 @@ func (f *followerMonitor) step(ctx context.Context) {
 	newest := f.boundaries.newest()
 	f.schedule(newest)
 	reviews, overdue := !newest.at.Before(f.nextFullPlan), !f.awaited.at.IsZero() && !newest.at.Before(f.nextPoll)
-	if !reviews && !overdue && newest.bytes-f.bytesAtPoll < f.cfg.FollowerPollBytes || f.cfg.Failing.Pause(string(followTask)) > 0 {
+	if (!reviews && !overdue && newest.bytes-f.bytesAtPoll < f.cfg.FollowerPollBytes) || f.cfg.Failing.Pause(string(followTask)) > 0 {
 		return
 	}
 	end, err := f.pollArchive(ctx, reviews)
@@ -134,7 +134,7 @@ func (f *followerMonitor) pollArchive(ctx context.Context, reviews bool) (end ar
 			f.update(func(s *archive.Status) { s.Timeline, f.saved.Timeline = o.Timeline, o.Timeline })
 		}
 	}
-	if !reviews || own.Timeline == "" && f.cfg.DirectoryIDs() == nil {
+	if !reviews || (own.Timeline == "" && f.cfg.DirectoryIDs() == nil) {
 		// Without the directory IDs, the member may fail to recognize its cluster's owner record, so it draws no
 		// conclusion.
 		return end, nil

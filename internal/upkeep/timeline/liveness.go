@@ -109,7 +109,7 @@ func (w *writer) writeLivenessMarkers(ctx context.Context) {
 func (w *writer) shouldSignalLiveness() bool {
 	meta, _ := w.cachedMetadata()
 	own := w.Status().Timeline
-	return !meta.Retired[own] && (w.leads() || own != "" && w.Report().Superseded == nil)
+	return !meta.Retired[own] && (w.leads() || (own != "" && w.Report().Superseded == nil))
 }
 
 // sweepLivenessMarkers periodically deletes the liveness markers that other members have left. It raises an alarm if too

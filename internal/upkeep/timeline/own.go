@@ -80,7 +80,7 @@ func chooseTimeline(all []*candidateTimeline, remembered string) (x *candidateTi
 		return x.objects.NewestObject() == nil && x.match != sameLog && x != all[0]
 	})
 	for _, y := range all {
-		if y.match == sameLog && (x == nil || x.hasOnlyRecord() && !y.hasOnlyRecord() || x.hasOnlyRecord() == y.hasOnlyRecord() && y.commonIndex > x.commonIndex) {
+		if y.match == sameLog && (x == nil || (x.hasOnlyRecord() && !y.hasOnlyRecord()) || (x.hasOnlyRecord() == y.hasOnlyRecord() && y.commonIndex > x.commonIndex)) {
 			x = y
 		}
 	}

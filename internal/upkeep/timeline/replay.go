@@ -39,7 +39,7 @@ func replayPlan(ctx context.Context, p *catalog.Plan, b *bucket, dir string, o s
 			stages = stages[1:]
 			r.beginStage(stages[0])
 		}
-		if r.plan == p && (c.Index > p.Index || p.Revision != 0 && c.Revision >= p.Revision) {
+		if r.plan == p && (c.Index > p.Index || (p.Revision != 0 && c.Revision >= p.Revision)) {
 			if err := r.verifyOnCopy(ctx, b, c, o.FS.PathJoin(dir, "trial"), o); err != nil {
 				in.download.close()
 				return out, nil, err
@@ -132,7 +132,7 @@ func (r *replay) applyChunk(ctx context.Context, b *bucket, in *objectReader) er
 		case l.Index == o.Index && catalog.Fingerprint(l) != o.Fingerprint:
 			return fmt.Errorf("%w: it ends with another entry than its name says", kv.ErrCorrupt)
 		}
-		if err := r.checkSingleWriter(o, l); err != nil || l.Index <= r.index || l.Index > p.Index || stepwise && r.state.State().Revision >= p.Revision {
+		if err := r.checkSingleWriter(o, l); err != nil || l.Index <= r.index || l.Index > p.Index || (stepwise && r.state.State().Revision >= p.Revision) {
 			return err
 		}
 		newest = l
@@ -151,7 +151,7 @@ func (r *replay) applyChunk(ctx context.Context, b *bucket, in *objectReader) er
 		r.applied, r.at = catalog.BranchPoint{Index: newest.Index, Fingerprint: catalog.Fingerprint(newest), PartlyApplied: stepwise}, catalog.TimeOf(newest)
 	}
 	st := r.state.State()
-	if stepwise && st.Revision != p.Revision || !stepwise && o.Index <= p.Index && !o.MatchesState(st) {
+	if (stepwise && st.Revision != p.Revision) || (!stepwise && o.Index <= p.Index && !o.MatchesState(st)) {
 		return &unusableError{o, fmt.Errorf("%w: its entries lead to revision %d and %w", kv.ErrCorrupt, st.Revision, errChainMismatch)}
 	}
 	r.index, r.fingerprint = o.Index, o.Fingerprint

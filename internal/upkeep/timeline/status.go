@@ -34,8 +34,8 @@ type archiveHealth struct {
 // initialHealth returns what a starting member assumes about the archive until it has listed it.
 func initialHealth(m savedState, o catalog.Origin) archiveHealth {
 	fresh := m.Timeline == ""
-	v := archiveHealth{wasUnreliable: m.Unreliable, awaitsFirstBase: m.AwaitsFirstBase || fresh && o.Timeline != "" && !o.HasBranchPoint(), polled: !fresh || o.Timeline != ""}
-	if m.Unreliable || fresh && !o.HasBranchPoint() {
+	v := archiveHealth{wasUnreliable: m.Unreliable, awaitsFirstBase: m.AwaitsFirstBase || (fresh && o.Timeline != "" && !o.HasBranchPoint()), polled: !fresh || o.Timeline != ""}
+	if m.Unreliable || (fresh && !o.HasBranchPoint()) {
 		// A member that was just restored up to a branch point has read all the objects that lead there, so it assumes no
 		// problem.
 		v.unreliable = catalog.ErrUnchecked
@@ -64,7 +64,7 @@ func (u *Uploader) Report() Report {
 	defer u.mu.Unlock()
 	r := Report{Alarm: u.worstAlarm(), Exposed: u.unreliable, Superseded: supersededBy(u.successor),
 		// Until it has polled the archive, a newly joined member knows only that its data was restored at some time.
-		Withholds: u.awaitsFirstBase || !u.polled && st.Format() < command.Format4 && st.Revision > command.FoundingGap}
+		Withholds: u.awaitsFirstBase || (!u.polled && st.Format() < command.Format4 && st.Revision > command.FoundingGap)}
 	if time.Now().Before(u.graceUntil) && !u.status.Uploading {
 		r.Exposed = nil
 	}
@@ -75,7 +75,7 @@ func (u *Uploader) Report() Report {
 	case u.archived.at.Before(u.baseListedAt) && u.lag() > u.cfg.Archive.MaxLoss:
 		// The grace period for a lag is meant for outages, not for the backlog after a base backup.
 		r.Exposed = catalog.ErrBacklog
-	case leads && (!u.status.Uploading || u.archived.state.Revision < u.inheritedRevision && u.errs[uploadTask] == nil):
+	case leads && (!u.status.Uploading || (u.archived.state.Revision < u.inheritedRevision && u.errs[uploadTask] == nil)):
 		// A new leader cannot know how old the writes are that its predecessor has not archived.
 		r.Exposed = catalog.ErrNewLeader
 	case unproven && u.cfg.Archive.RestoreEmpty:

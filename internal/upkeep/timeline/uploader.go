@@ -197,7 +197,7 @@ func (u *Uploader) Run(ctx context.Context) {
 			u.write(during, term)
 			f = followerMonitor{Uploader: u, bytesAtPoll: f.bytesAtPoll}
 		case self:
-		case usable && (u.flushesAlone.Load() || leader == "" && time.Since(led) >= u.uploadInterval/4):
+		case usable && (u.flushesAlone.Load() || (leader == "" && time.Since(led) >= u.uploadInterval/4)):
 			f.noteLag()
 			u.uploadWithoutLeader(ctx)
 			f = followerMonitor{Uploader: u, bytesAtPoll: f.bytesAtPoll}
@@ -225,7 +225,7 @@ func (u *Uploader) uploadWithoutLeader(ctx context.Context) {
 		defer cancel()
 		for ctx.Err() == nil {
 			changed := u.cfg.Node.Leadership()
-			if leader, _, self := u.cfg.Node.Leader(); self || leader != "" && !u.flushesAlone.Load() {
+			if leader, _, self := u.cfg.Node.Leader(); self || (leader != "" && !u.flushesAlone.Load()) {
 				return
 			}
 			wait.Pause(ctx, changed.Done(), u.uploadInterval)

@@ -193,7 +193,7 @@ func (w *writer) startDueJobs(ctx context.Context, works bool) error {
 	if w.pruneDone == nil && w.plan != nil && w.plan.LastObject().Kind != catalog.VirtualBase && works && !time.Now().Before(w.pruneAt) {
 		w.startPruning(ctx)
 	}
-	w.cleaningUp.Store(w.pruneDone != nil || w.baseResult != nil && w.plan != nil && w.plan.Parent != nil)
+	w.cleaningUp.Store(w.pruneDone != nil || (w.baseResult != nil && w.plan != nil && w.plan.Parent != nil))
 	return nil
 }
 

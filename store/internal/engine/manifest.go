@@ -38,7 +38,7 @@ type written struct {
 func (w *manifestSums) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := w.FS.Create(name, c)
 	base := w.PathBase(name)
-	if err != nil || name != w.PathJoin(w.dir, base) || !strings.HasPrefix(base, "MANIFEST") && !strings.HasSuffix(base, ".dbtmp") {
+	if err != nil || name != w.PathJoin(w.dir, base) || (!strings.HasPrefix(base, "MANIFEST") && !strings.HasSuffix(base, ".dbtmp")) {
 		return f, err
 	}
 	return &checksummedFile{File: f, w: w, name: name}, nil

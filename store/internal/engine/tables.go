@@ -52,7 +52,7 @@ func runOf(k []byte) row.RunID {
 
 // ordered reports whether a table that begins with k contains rows that were written in order.
 func (e *Engine) ordered(k []byte) bool {
-	return k[0] == row.SpaceRun || (k[0] == row.SpaceChange || k[0] == row.SpaceList) && bytes.Compare(k, row.NumberKey(k[0], e.Removing()+1)) >= 0
+	return k[0] == row.SpaceRun || ((k[0] == row.SpaceChange || k[0] == row.SpaceList) && bytes.Compare(k, row.NumberKey(k[0], e.Removing()+1)) >= 0)
 }
 
 // Removing returns the revision up to which history has been or is being removed. It is set before the

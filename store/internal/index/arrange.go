@@ -138,7 +138,7 @@ func (x *Index) lasting(p *piece, watermark uint64) (_ bool, err error) {
 			return false, err
 		}
 		ok = it.Next()
-		shared := rev == previous || ok && bytes.HasPrefix(it.Key(), k[:row.NumberKeyLen])
+		shared := rev == previous || (ok && bytes.HasPrefix(it.Key(), k[:row.NumberKeyLen]))
 		v, err := x.Newest(key)
 		if err != nil {
 			return false, err
@@ -185,7 +185,7 @@ func bestMerge(sizes []int64, growth float64, fanIn int, limit int64) (from, to 
 			if sum > limit {
 				break
 			}
-			if g := float64(sum) / float64(largest); g > growth || g == growth && from == to {
+			if g := float64(sum) / float64(largest); g > growth || (g == growth && from == to) {
 				from, to, growth = i, i+n+1, g
 			}
 		}

@@ -63,7 +63,7 @@ func (t *gapNode) containing(key string) *gapNode {
 			last, t = t, t.right
 		}
 	}
-	if last == nil || last.Upper != row.AllKeys.Upper && last.Upper[1:] <= key {
+	if last == nil || (last.Upper != row.AllKeys.Upper && last.Upper[1:] <= key) {
 		return nil
 	}
 	return last

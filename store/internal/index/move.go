@@ -168,7 +168,7 @@ func (x *Index) loadRuns() error {
 	for i := range len(segments) - 1 {
 		s := &segments[i]
 		runs := l.Within(s.first, segments[i+1].first)
-		if s.moved != (len(runs) > 0) || s.moved && (runs[0].First != s.first || len(runs) > 1 && l.Merge.First != s.first) {
+		if s.moved != (len(runs) > 0) || (s.moved && (runs[0].First != s.first || (len(runs) > 1 && l.Merge.First != s.first))) {
 			return fmt.Errorf("%w: the layout has %d runs for the segment at revision %d", kv.ErrCorrupt, len(runs), s.first)
 		}
 		listed += len(runs)

@@ -36,7 +36,7 @@ func (x *Index) findObsolete(ctx context.Context, p *piece, watermark uint64) (o
 	}
 	// An interrupted rewrite may have deleted the obsolete change of a revision, so even its only remaining change can be live.
 	interrupted := len(revs) != p.changes
-	shared := func(i int) bool { return i > 0 && revs[i-1] == revs[i] || i+1 < len(revs) && revs[i+1] == revs[i] }
+	shared := func(i int) bool { return (i > 0 && revs[i-1] == revs[i]) || (i+1 < len(revs) && revs[i+1] == revs[i]) }
 	obsolete = make([]bool, 0, len(revs))
 	kept := 0
 	lower, upper := p.bounds()

@@ -34,7 +34,7 @@ func (x *Index) Backlog() Backlog {
 	switch n, bytes := len(x.mu.changed), x.mu.young.bytes; {
 	case n >= 2*x.sizes.maxWaitingKeys || bytes >= 2*x.mu.limit:
 		return BacklogOver
-	case n >= x.sizes.maxWaitingKeys || x.mu.full() || x.searchedTooLong(n) || behind(x.mu.replay, n) || x.sizes.waitingBytes > 0 && x.mu.replay > x.sizes.waitingBytes:
+	case n >= x.sizes.maxWaitingKeys || x.mu.full() || x.searchedTooLong(n) || behind(x.mu.replay, n) || (x.sizes.waitingBytes > 0 && x.mu.replay > x.sizes.waitingBytes):
 		return BacklogFull
 	case n >= x.sizes.rowsPerWrite:
 		return BacklogDue

@@ -140,7 +140,7 @@ func (l *gaps) append(b []byte) []byte {
 func readGaps(r *row.Reader) (list []gap) {
 	for len(r.Rest) > 0 {
 		g := gap{Span: row.Span{Lower: string(r.Bytes()), Upper: string(r.Bytes())}, lastChange: r.Uvarint(), savedAtLower: int(r.Uvarint()), savedAtUpper: int(r.Uvarint())}
-		r.Short = r.Short || g.Lower < row.AllKeys.Lower || g.Empty() || len(list) > 0 && g.Lower < list[len(list)-1].Upper
+		r.Short = r.Short || g.Lower < row.AllKeys.Lower || g.Empty() || (len(list) > 0 && g.Lower < list[len(list)-1].Upper)
 		list = append(list, g)
 	}
 	return list

@@ -244,7 +244,7 @@ func (w *indexScan) skipGap(g *gap, inside row.Span, yield func([]byte, *row.Ver
 		}
 		key := []byte(keys[i])
 		var v row.Version
-		if v, *w.err = w.Newest(key); *w.err != nil || v.Mod != 0 && !yield(key, &v) {
+		if v, *w.err = w.Newest(key); *w.err != nil || (v.Mod != 0 && !yield(key, &v)) {
 			return false
 		}
 	}

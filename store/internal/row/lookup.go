@@ -213,7 +213,7 @@ func readIn(r pebble.Reader, run RunID, rev uint64, key []byte) (v Version, valu
 func VersionAt[K []byte | string](r pebble.Reader, key K, v Version, rev uint64) (_ Version, value []byte, err error) {
 	for v.Mod > rev {
 		to := v.Before(rev)
-		if to == 0 || to <= rev && v.First() {
+		if to == 0 || (to <= rev && v.First()) {
 			return Version{Mod: to}, nil, nil // the key did not exist, or had been deleted
 		}
 		if v, value, err = ReadChange(r, to, key); err != nil {
