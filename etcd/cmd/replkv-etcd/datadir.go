@@ -25,7 +25,10 @@ const subdirectory = "replkv"
 func (o *options) chooseDir(fills bool, log *slog.Logger) error {
 	dir := o.dir
 	member, foreign, err := classify(dir)
-	if sub := filepath.Join(dir, subdirectory); err == nil && ((!member && (foreign || o.hasSocketInDir())) || (!hasIdentity(dir) && hasIdentity(sub))) {
+	sub := filepath.Join(dir, subdirectory)
+	occupied := !member && (foreign || o.hasSocketInDir())
+	storedBelow := !hasIdentity(dir) && hasIdentity(sub)
+	if err == nil && (occupied || storedBelow) {
 		o.dir = sub
 		member, _, err = classify(sub)
 	}

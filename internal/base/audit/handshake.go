@@ -14,7 +14,9 @@ import (
 // Handshake records the error of a server's TLS handshake. It leaves out connections that only broke off, such as
 // the probes of a balancer.
 func (l *Log) Handshake(from net.Addr, err error) {
-	if op, ok := errors.AsType[*net.OpError](err); err == nil || errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || (ok && op.Op != "remote error" && op.Op != "local error") {
+	op, ok := errors.AsType[*net.OpError](err)
+	networkFailed := ok && op.Op != "remote error" && op.Op != "local error"
+	if err == nil || errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || networkFailed {
 		return
 	}
 	args := []any{"error", err}

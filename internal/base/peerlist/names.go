@@ -50,7 +50,8 @@ func CheckNewAddr(addr string, ownDial bool) error {
 	host, port, _ := net.SplitHostPort(addr)
 	ip, notIP := netip.ParseAddr(host)
 	number, notNumber := strconv.ParseUint(port, 10, 16)
-	hostOK := (notIP == nil && (ip.Zone() == "" || hostName.MatchString(ip.Zone()))) || hostName.MatchString(host) || (ownDial && dialName.MatchString(host))
+	isIP := notIP == nil && (ip.Zone() == "" || hostName.MatchString(ip.Zone()))
+	hostOK := isIP || hostName.MatchString(host) || (ownDial && dialName.MatchString(host))
 	portOK := (notNumber == nil && number > 0) || (ownDial && dialName.MatchString(port))
 	if !hostOK || !portOK || CheckAddr(addr) != nil {
 		return fmt.Errorf("address %q must be a host name or IP address that members can dial, a colon, and a port from 1 to 65535", addr)

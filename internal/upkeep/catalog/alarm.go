@@ -22,7 +22,10 @@ type Alarm struct {
 // listing before. A timeline that before lacks counts only if it is in appeared, the set of newly claimed timelines.
 func (c *Catalog) GrownBranches(before map[string]*TimelineObjects, appeared map[string]bool, own string) (names []string) {
 	for _, t := range c.Branches() {
-		if old := before[t.Name]; t.Name != own && ((old == nil && appeared[t.Name]) || (old != nil && t.newestRevision() > old.newestRevision())) && !c.Metadata.Continues(own, t) {
+		old := before[t.Name]
+		isNew := old == nil && appeared[t.Name]
+		hasGrown := old != nil && t.newestRevision() > old.newestRevision()
+		if t.Name != own && (isNew || hasGrown) && !c.Metadata.Continues(own, t) {
 			names = append(names, t.Name)
 		}
 	}

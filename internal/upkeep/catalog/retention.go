@@ -153,7 +153,9 @@ func (e *PruneInput) prunedTogether(tip *TimelineObjects) []*TimelineObjects {
 	meta, ancestors, child := e.Catalog.Metadata, []*TimelineObjects{tip}, tip.Name
 	for _, o := range meta.Ancestry(tip.Name) {
 		t := e.Catalog.Listed[o.Timeline]
-		if meta.sharedWithConcurrentWriter(o.Timeline) || (t == nil && !meta.Historical[o.Timeline]) || (t != nil && (!meta.Continues(child, t) || meta.retentionOf(t.Name) <= 0)) {
+		unlisted := t == nil && !meta.Historical[o.Timeline]
+		mustStay := t != nil && (!meta.Continues(child, t) || meta.retentionOf(t.Name) <= 0)
+		if meta.sharedWithConcurrentWriter(o.Timeline) || unlisted || mustStay {
 			break
 		}
 		ancestors, child = append(ancestors, t), o.Timeline
