@@ -162,7 +162,6 @@ func VerifyBackup(r io.Reader) (BackupInfo, error) {
 	var info BackupInfo
 	r, err := timeline.Decompress(r)
 	if err == nil {
-		//lint:ignore SA1019 replkv itself may use it
 		s, err = store.VerifyStream(r)
 	}
 	if err == nil {

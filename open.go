@@ -155,7 +155,6 @@ func (db *DB) dataDir() datadir.Config {
 		db.turns.Applied(txn, succeeded, member, member == db.cfg.ID)
 	}
 	c.Guard.OnFatal, c.OnMoved, c.Repairs = db.fatal, db.fatal, true
-	//lint:ignore SA1019 replkv itself may use it
 	c.State.OnBackground = db.failing.Report
 	return c
 }

@@ -180,7 +180,6 @@ func (db *DB) readError(op string, err error) error {
 // the other members have the data. The state itself reports damage.
 func (db *DB) diskFailed(err error) {
 	_, fromDisk := errors.AsType[syscall.Errno](err)
-	//lint:ignore SA1019 replkv itself may use it
 	if fromDisk && !disk.NoResources(err) && db.ctx.Err() == nil {
 		db.fatal(fmt.Errorf("read the state: %w", err))
 	}

@@ -156,7 +156,6 @@ func (f *fsm) installRestored(t *transport.Transport, restored *store.Store) err
 	f.mu.Lock()
 	f.restored = restored
 	f.mu.Unlock()
-	//lint:ignore SA1019 replkv itself may use it
 	return t.InstallLocal(f.ctx, m)
 }
 

@@ -53,7 +53,6 @@ func (s *Store) checkSpace(h *streamHeader) error {
 			need += f.size
 		}
 	}
-	//lint:ignore SA1019 replkv itself may use it
 	room, _ := disk.Limits(s.opts.FS, s.dir)
 	if need += margin.Of(room.Total); room.Total > 0 && need > room.Free {
 		return fmt.Errorf("%d bytes are needed, but only %d are free in %s: %w", need, room.Free, s.dir, syscall.ENOSPC)

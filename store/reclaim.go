@@ -71,7 +71,6 @@ func (s *Store) room(e *database, opened time.Time) index.Room {
 }
 
 func diskOf(fs disk.FS, dir string) disk.Limit {
-	//lint:ignore SA1019 replkv itself may use it
 	bytes, _ := disk.Limits(fs, dir)
 	return bytes
 }

@@ -46,7 +46,6 @@ func (l *Log) scrubFile(s *segment) (int64, error) {
 	end, growing := s.end, s == l.mu.segments[len(l.mu.segments)-1]
 	l.mu.Unlock()
 	defer l.release(s)
-	//lint:ignore SA1019 replkv itself may use it
 	f, err := disk.OpenUncached(l.opts.FS, l.path(s.name()))
 	var b []byte
 	if err == nil {
@@ -57,7 +56,6 @@ func (l *Log) scrubFile(s *segment) (int64, error) {
 		b, err = io.ReadAll(r)
 		err = errors.Join(err, f.Close())
 	}
-	//lint:ignore SA1019 replkv itself may use it
 	if disk.NoResources(err) {
 		return 0, err
 	}

@@ -107,7 +107,6 @@ func copyIsRefused(t *testing.T, config func(int, *replkv.Config)) {
 	inProduction(t, func(t *testing.T, c *Cluster, s *nameServer) {
 		c.Lead(0)
 		c.finds(2, "first")
-		//lint:ignore SA1019 replkv itself may use it
 		copied := disk.Crash(c.in.At(2).FS, 0)
 		c.Crash(2) // so no twin speaks against the copy
 		i := c.in.Add()
@@ -209,7 +208,6 @@ func TestDrillLedByANewReplica(t *testing.T) {
 		for i := range 3 {
 			m := c.in.At(c.in.Add())
 			if s.namespaces[3+i], m.Out = staging, true; i < 2 {
-				//lint:ignore SA1019 replkv itself may use it
 				m.ID, m.FS = c.in.At(i).ID, disk.Crash(c.in.At(i).FS, 0)
 			}
 		}

@@ -27,7 +27,6 @@ func TestInspectAfterCrashShowsWhatTheLogAdds(t *testing.T) {
 		if _, err := db.Txn(t.Context(), replkv.Txn{If: []replkv.Compare{replkv.Absent("k")}, Then: []replkv.Op{replkv.SetOp("k", nil)}}); err != nil {
 			t.Fatal(err) // its entry adds no revision
 		}
-		//lint:ignore SA1019 replkv itself may use it
 		info, err := replkv.Inspect(on(disk.CrashHard(mem)))
 		if err != nil || info.Applied == info.LastIndex || info.Revision != want || info.RevisionIsMinimum {
 			t.Errorf("%+v, %v; want revision %d from the log", info, err, want)

@@ -31,7 +31,6 @@ type readsAfterCrash struct {
 
 func (s *readsAfterCrash) reader() *replkv.Reader {
 	if rev := s.Status().Revision; rev != s.at {
-		//lint:ignore SA1019 replkv itself may use it
 		r, err := replkv.OpenReadOnly(singleOn(disk.CrashHard(s.mem), "data"))
 		noErrors(s.t, err)
 		s.t.Cleanup(func() { noErrors(s.t, r.Close()) })

@@ -229,7 +229,6 @@ func TestLostAndOutdatedDisks(t *testing.T) {
 	replicas(t, 3, func(t *testing.T, c *Cluster) {
 		m := c.in.At(2)
 		c.Stop(2)
-		//lint:ignore SA1019 replkv itself may use it
 		old := disk.Crash(m.FS, 0)
 		c.Restart(2)
 		c.writes(2, "second")
@@ -281,7 +280,6 @@ func twinWaits(t *testing.T, running bool, leader int) {
 		if !running {
 			c.Stop(2)
 		}
-		//lint:ignore SA1019 replkv itself may use it
 		copied := disk.Crash(c.in.At(2).FS, 0)
 		if !running {
 			c.Restart(2)
@@ -357,7 +355,6 @@ func TestNewerDataIsKept(t *testing.T) {
 		c.in.MayDiffer = true
 		c.finds(1, "first")
 		c.finds(2, "first")
-		//lint:ignore SA1019 replkv itself may use it
 		earlier := []*disk.Mem{disk.Crash(c.in.At(0).FS, 0), disk.Crash(c.in.At(1).FS, 0)}
 		c.writes(2, "lost")
 		c.finds(2, "lost")

@@ -116,7 +116,6 @@ func usedStore(t *testing.T, killed bool) *disk.Mem {
 		}
 		if run == 1 && killed {
 			time.Sleep(2 * time.Second) // the floor file follows the log within a second
-			//lint:ignore SA1019 replkv itself may use it
 			return disk.CrashHard(mem)
 		}
 		if err := db.Close(); err != nil {
@@ -132,7 +131,6 @@ func TestAllAgreeOnMissingFiles(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			whole := usedStore(t, killed)
 			for name := range tree(t, whole, "data") {
-				//lint:ignore SA1019 replkv itself may use it
 				fs := disk.CrashHard(whole)
 				if err := fs.RemoveAll(name); err != nil {
 					t.Fatal(err)
@@ -188,7 +186,6 @@ func TestRefusedOpenLosesNothing(t *testing.T) {
 			noErrors(t, err)
 			time.Sleep(2 * time.Second) // the floor file follows the log within a second
 			if run == 1 {
-				//lint:ignore SA1019 replkv itself may use it
 				whole = disk.CrashHard(whole)
 			}
 			noErrors(t, db.Close())
@@ -201,7 +198,6 @@ func TestRefusedOpenLosesNothing(t *testing.T) {
 				}
 			}
 			for range tries { // the order of log files with the same number is random
-				//lint:ignore SA1019 replkv itself may use it
 				fs := disk.CrashHard(whole)
 				for _, name := range names {
 					noErrors(t, fs.Rename(name, path.Base(name)))

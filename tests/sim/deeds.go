@@ -46,7 +46,6 @@ func (o *operator) crash() string {
 		return ""
 	}
 	o.c.Crash(i)
-	//lint:ignore SA1019 replkv itself may use it
 	o.earlier[i] = disk.CrashHard(o.c.At(i).FS)
 	o.fault(o.longFault(), func() { o.start(i) })
 	return "crashes " + o.c.At(i).ID
@@ -114,7 +113,6 @@ func (o *operator) restart() string {
 		return ""
 	}
 	o.shutDown(i)
-	//lint:ignore SA1019 replkv itself may use it
 	o.earlier[i] = disk.CrashHard(o.c.At(i).FS)
 	o.fault(o.replaceAfter, func() { o.start(i) })
 	return "will restart " + o.c.At(i).ID

@@ -145,7 +145,6 @@ func (r *run) startRival(rival *writer) error {
 	rival.Founded = r.c.Founded
 	for _, m := range r.c.Members {
 		twin := rival.At(rival.Add())
-		//lint:ignore SA1019 replkv itself may use it
 		twin.ID, twin.Addr, twin.Out, twin.FS = m.ID, m.Addr, m.Out, disk.CrashHard(m.FS)
 	}
 	for _, i := range r.c.Up() {

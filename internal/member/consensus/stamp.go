@@ -44,7 +44,6 @@ func (s *termStart) tenure() command.Tenure {
 // envelope returns the envelope of the next entry, without its batches.
 func (n *Node) envelope() command.Envelope {
 	st, now := n.cfg.State.State(), n.cfg.Now()
-	//lint:ignore SA1019 replkv itself may use it
 	env := command.Envelope{TimeMillis: uint64(max(0, now.UnixMilli())), EndsFormat0: st.Format0Rules()}
 	if st.Format() < command.Format4 {
 		return env

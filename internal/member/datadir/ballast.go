@@ -39,7 +39,6 @@ type Room struct {
 func (d *Dir) Room() (Room, bool) { return d.cfg.room() }
 
 func (c *Config) room() (Room, bool) {
-	//lint:ignore SA1019 replkv itself may use it
 	bytes, inodes := disk.Limits(c.FS, c.Dir)
 	return Room{
 		Supply{bytes, margin.Reserve(bytes.Total), min(bytes.Total/10, 128<<20)},
@@ -60,7 +59,6 @@ func DiskBytes(fs disk.FS, dir string) int64 {
 
 // Unflushed returns about how much the state has yet to write for the entries that it has applied.
 func (d *Dir) Unflushed() int64 {
-	//lint:ignore SA1019 replkv itself may use it
 	return d.State.Unflushed()
 }
 

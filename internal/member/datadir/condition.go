@@ -19,13 +19,11 @@ var (
 
 // facts returns the facts that can be read without a lock. The others only tell Flawed from Well.
 func (d *Dir) facts() condition.Facts {
-	//lint:ignore SA1019 replkv itself may use it
 	f := condition.Facts{Refusal: d.State.Refusal(), StateDamage: d.State.Damage()}
 	if why := d.diskFull.Load(); why != nil {
 		f.DiskFull = *why
 	}
 	if f.Refusal != nil {
-		//lint:ignore SA1019 replkv itself may use it
 		f.HasPeers, f.Halted, f.Outvoted = d.HasPeers(), errors.Is(f.Refusal, store.ErrHalted), d.outvoted.Load()
 	}
 	return f
@@ -74,7 +72,6 @@ func (d *Dir) Damaged() <-chan struct{} { return d.damaged }
 // Calls of Outvote and Replace must not overlap.
 func (d *Dir) Outvote(majority []string, why error) error {
 	d.outvoted.Store(true)
-	//lint:ignore SA1019 replkv itself may use it
 	d.State.Refuse(why)
 	return errors.Join(d.noteDifference(), d.changeProvenance(func(p *provenance) { p.Majority = majority }), disk.Mark(d.cfg.FS, d.cfg.path(differsName)))
 }

@@ -253,7 +253,6 @@ func (c *Config) finishConversion(dir string) error {
 // has to send its state instead, which records the rules. The entries up to index committed are known
 // to be committed.
 func dropFirstEntry(s *store.Store, l raft.LogStore, committed uint64) error {
-	//lint:ignore SA1019 replkv itself may use it
 	if !s.State().Format0Rules() {
 		return nil
 	}

@@ -234,10 +234,8 @@ func (d *Dir) open() (err error) {
 func (d *Dir) stateOptions() store.Options {
 	c := d.cfg
 	o := c.limited(c.State)
-	//lint:ignore SA1019 replkv itself may use it
 	o.FS, o.Logger = keepingFS{disk.CountSyncs(c.FS, &d.syncs), c}, c.Logger
 	if c.Repairs {
-		//lint:ignore SA1019 replkv itself may use it
 		o.OnDamage = func() { wait.Wake(d.damaged) }
 	}
 	o.OnMembers = func() {

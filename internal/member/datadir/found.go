@@ -33,7 +33,6 @@ func Import(ctx context.Context, cfg Config, seed bridge.Seed) (store.StreamInfo
 		return store.StreamInfo{}, fmt.Errorf("%w: InitialCluster must contain only this member; the others can join later", kv.ErrInvalidConfig)
 	}
 	return cfg.found(func(dir string, o store.Options) (*store.Store, store.StreamInfo, error) {
-		//lint:ignore SA1019 replkv itself may use it
 		s, err := store.OpenSeeded(ctx, dir, o, seed)
 		if err != nil {
 			return nil, store.StreamInfo{}, err

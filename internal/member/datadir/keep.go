@@ -122,7 +122,6 @@ func (d *Dir) resumeKeeping() error {
 			err = errors.Join(err, listErr)
 		case i >= 0:
 			err = errors.Join(err, c.finishKeeping(dir, names[i]))
-		//lint:ignore SA1019 replkv itself may use it
 		case d.State.Refusal() == nil || idErr != nil:
 			err = errors.Join(err, fs.RemoveAll(dir))
 		}

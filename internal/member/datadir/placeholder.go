@@ -46,7 +46,6 @@ func (d *Dir) RecordSummary() {
 	var err error
 	switch {
 	case d.HasPeers():
-		//lint:ignore SA1019 replkv itself may use it
 		d.hasSummary, err = true, disk.WriteFile(c.FS, name, d.State.Outline())
 	case d.hasSummary:
 		d.hasSummary, err = false, c.FS.RemoveAll(name)
@@ -64,7 +63,6 @@ func (d *Dir) placeholder(damage error) (*store.Store, error) {
 	if err != nil || !errors.Is(damage, kv.ErrCorrupt) || !c.Repairs {
 		return nil, damage
 	}
-	//lint:ignore SA1019 replkv itself may use it
 	s, err := store.OpenStandIn(c.path(stateName), d.stateOptions(), summary, damage)
 	if err != nil {
 		return nil, errors.Join(damage, err)
@@ -81,7 +79,6 @@ func (d *Dir) checkGap() error {
 		return err
 	}
 	first, gap := held.First, fmt.Errorf("%w: %s", kv.ErrCorrupt, held.missing())
-	//lint:ignore SA1019 replkv itself may use it
 	if d.State.Refusal() == nil {
 		if err := d.State.Close(); err != nil {
 			return errors.Join(gap, err)
@@ -93,6 +90,5 @@ func (d *Dir) checkGap() error {
 			}
 		}
 	}
-	//lint:ignore SA1019 replkv itself may use it
 	return errors.Join(d.State.Damage(), fmt.Errorf("%w; if the cluster has other voters, remove the member and add it again, and otherwise restore a backup", gap))
 }

@@ -27,7 +27,6 @@ func (d *Dir) Receive(r io.Reader) (*store.Store, error) {
 		return nil, err
 	}
 	in, err := d.State.Receive(r)
-	//lint:ignore SA1019 replkv itself may use it
 	d.intake.unfitted.Store(disk.Full(err))
 	if err != nil {
 		return nil, err
@@ -35,7 +34,6 @@ func (d *Dir) Receive(r io.Reader) (*store.Store, error) {
 	if in.Cluster != d.Identity.Cluster() {
 		return nil, errors.Join(fmt.Errorf("%w: the state is from another cluster", kv.ErrWrongCluster), in.Discard())
 	}
-	//lint:ignore SA1019 replkv itself may use it
 	fresh, err := in.Open(c.path(freshName), c.freshOptions())
 	if err != nil {
 		return nil, errors.Join(err, in.Discard(), c.FS.RemoveAll(c.path(freshName)))
@@ -144,7 +142,6 @@ func (d *Dir) resumeRepair() error {
 	}
 	if err := c.differed(c.Dir); errors.Is(err, errOutvoted) {
 		d.outvoted.Store(true)
-		//lint:ignore SA1019 replkv itself may use it
 		d.State.Refuse(err)
 	} else if err != nil {
 		return err

@@ -66,7 +66,6 @@ func (r *Replay) Flush(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	//lint:ignore SA1019 replkv itself may use it
 	if _, err := r.state.ApplyUntil(r.batch, r.until); err != nil {
 		return err
 	}

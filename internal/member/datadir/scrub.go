@@ -38,8 +38,6 @@ func (d *Dir) RecordDamage() error {
 }
 
 // Damage returns the damage that is known in the state or the log, or nil.
-//
-//lint:ignore SA1019 replkv itself may use it
 func (d *Dir) Damage() error { return cmp.Or(d.State.Damage(), d.LogDamage()) }
 
 // Scrub verifies the files of the log and the state, and returns kv.ErrCorrupt if one is damaged. It writes
@@ -71,7 +69,6 @@ func (d *Dir) scrub(progress func(done, total int64) error) error {
 	if logErr != nil && !errors.Is(logErr, kv.ErrCorrupt) {
 		return logErr
 	}
-	//lint:ignore SA1019 replkv itself may use it
 	return cmp.Or(d.State.Scrub(func(done, total int64) error { return progress(logBytes+done, logBytes+total) }), logErr)
 }
 
@@ -80,7 +77,6 @@ func (i *Identity) refresh() error {
 	i.saving.Lock()
 	defer i.saving.Unlock()
 	d, name := i.get(), i.cfg.path(identityName)
-	//lint:ignore SA1019 replkv itself may use it
 	if f, err := disk.OpenUncached(i.cfg.FS, name); err == nil {
 		f.Close()
 	}

@@ -37,7 +37,6 @@ func Inspect(cfg Config) (Info, error) {
 	}
 	info, err := d.info()
 	if err == nil {
-		//lint:ignore SA1019 replkv itself may use it
 		damage := cmp.Or(cfg.differed(disk.Resolve(cfg.FS, cfg.Dir)), d.state.Verify(), d.logDamage)
 		if errors.Is(damage, kv.ErrCorrupt) {
 			info.Damage = damage.Error()

@@ -44,7 +44,6 @@ func (r *Reader) Read(p []byte) (int, error) {
 // Resume leaves out the files that the follower has received, and returns the size of the rest. It must precede Read.
 func (r *Reader) Resume(cluster [16]byte, received []byte) int64 {
 	r.ReadCloser.Close() // never fails
-	//lint:ignore SA1019 replkv itself may use it
 	r.Checkpoint.Resume(received)
 	r.ReadCloser = r.Checkpoint.Reader(cluster)
 	return r.Checkpoint.Info(cluster).Bytes

@@ -69,7 +69,6 @@ func (m *members) checkJoin(req *peerpb.JoinRequest) error {
 	if lineage := g.cfg.Dir.State.State().Lineage(); !bytes.Equal(back.GetLineage(), lineage[:]) {
 		return fmt.Errorf("%w: %s has another lineage", kv.ErrWrongCluster, req.GetId())
 	}
-	//lint:ignore SA1019 replkv itself may use it
 	switch barred, err := g.cfg.Dir.State.RemovedAt(req.GetId()); {
 	case err != nil:
 		return fmt.Errorf("%w: the leader cannot read its state: %v", kv.ErrUnsafeChange, err)
@@ -78,7 +77,6 @@ func (m *members) checkJoin(req *peerpb.JoinRequest) error {
 	case !g.manages():
 		return fmt.Errorf("%w: the leader %s does not have Config.Voters", kv.ErrUnsafeChange, g.cfg.ID)
 	case len(back.GetLandmark()) > 0:
-		//lint:ignore SA1019 replkv itself may use it
 		return g.cfg.Dir.State.Contains(back.GetLandmark())
 	}
 	return nil

@@ -27,7 +27,6 @@ func (g *Group) Members() []kv.Member { return datadir.Members(g.cfg.Node.Config
 
 // Compare sends a request to another member, and records the condition in its answer.
 func (g *Group) Compare(ctx context.Context, m kv.Member, req *peerpb.CompareRequest) (*peerpb.CompareResponse, error) {
-	//lint:ignore SA1019 replkv itself may use it
 	resp, err := g.cfg.Peers.Compare(ctx, m.ID, m.Addr, req)
 	g.peers.Polled(m.ID, err == nil || (wireerr.Answered(err) && transport.RefusedAs(err) == nil))
 	if err == nil {

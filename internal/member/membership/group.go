@@ -138,7 +138,6 @@ func (g *Group) addrOf(m kv.Member) string {
 
 // introduce makes the transport send the member's present identity.
 func (g *Group) introduce() {
-	//lint:ignore SA1019 replkv itself may use it
 	g.cfg.Peers.UpdateIdentity(func(id *transport.Identity) {
 		own, claim := g.cfg.Dir.Identity, g.cfg.Dir.Identity.Claim()
 		id.Cluster, id.Lineage = own.Cluster(), g.Lineage()

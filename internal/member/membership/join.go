@@ -188,7 +188,6 @@ func (s *discovery) returnRequest() (*peerpb.JoinRequest, error) {
 		return req, nil // like an empty directory
 	}
 	req.Return = &peerpb.Return{Lineage: lineage[:], Since: g.cfg.Dir.Identity.Claim().Since}
-	//lint:ignore SA1019 replkv itself may use it
 	landmark, err := g.cfg.Dir.State.Landmark()
 	if grade, _ := g.cfg.Dir.Grade(); !grade.MayApply() || (err != nil && !grade.MaySend()) {
 		return req, nil // the repair keeps a damaged state if that may be needed

@@ -27,7 +27,6 @@ func (g *Group) RefuseRemoved(ctx context.Context, ids []string, a kv.Access) er
 		if m, ok := g.cfg.Dir.State.Member(id); ok && m.Added > 0 {
 			return nil
 		}
-		//lint:ignore SA1019 replkv itself may use it
 		removed, err := wait.Offload(ctx, g.cfg.Ctx, nil, func() (bool, error) { return g.cfg.Dir.State.Removed(id) }, nil)
 		if err != nil && (a.Op != "Status" || !errors.Is(err, kv.ErrCorrupt)) { // Status must tell of the damage
 			return err

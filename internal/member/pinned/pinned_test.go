@@ -8,7 +8,6 @@ import (
 
 func TestKnowsTheLimitOnInodes(t *testing.T) {
 	total := func(fs disk.FS) int64 {
-		//lint:ignore SA1019 replkv itself may use it
 		_, inodes := disk.Limits(fs, t.TempDir())
 		return inodes.Total
 	}

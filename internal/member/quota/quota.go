@@ -234,7 +234,6 @@ func (q *Quota) measure() {
 			q.size.Store(size)
 		}
 		q.Exceeded.Store(low)
-		//lint:ignore SA1019 replkv itself may use it
 		q.cfg.Dir.State.SetRoom(q.Room())
 		return
 	}
@@ -244,7 +243,6 @@ func (q *Quota) measure() {
 	}
 	q.size.Store(size)
 	q.Exceeded.Store(low || exceeds(size, limit, q.Exceeded.Load()))
-	//lint:ignore SA1019 replkv itself may use it
 	q.cfg.Dir.State.SetRoom(min(q.Room(), limit-size))
 }
 

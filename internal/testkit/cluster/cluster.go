@@ -198,7 +198,6 @@ func (c *Cluster) config(i int) (replkv.Config, hook.Edges) {
 func (c *Cluster) Crash(i int) {
 	c.crashes++
 	seed := c.crashes
-	//lint:ignore SA1019 replkv itself may use it
 	c.CrashTo(i, func(fs *disk.Mem) *disk.Mem { return disk.Crash(fs, seed) })
 }
 

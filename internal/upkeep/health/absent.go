@@ -50,7 +50,6 @@ func (a absent) whenStopped(err error, restore string) string {
 		return "switch it off"
 	case errors.Is(err, kv.ErrFormatTooNew):
 		return "start it with a newer release"
-	//lint:ignore SA1019 replkv itself may use it
 	case disk.Full(err):
 		return "free space or inodes on its disk, or raise its user's disk quota, and start it again"
 	case a.managed && a.quorum:

@@ -275,7 +275,6 @@ func (c *comparer) serve(ctx context.Context, req *peerpb.CompareRequest) *peerp
 			c.acceptMajority(generation, r)
 		}
 	case req.GetSubject() == peerpb.Subject_SUBJECT_RECEIVED:
-		//lint:ignore SA1019 replkv itself may use it
 		return &peerpb.CompareResponse{Received: c.cfg.Dir.State.Received()}
 	case req.GetSubject() != peerpb.Subject_SUBJECT_NONE:
 		h, err := c.hash(ctx, req)

@@ -85,7 +85,6 @@ func (k *Keeper) fetch(ctx context.Context, from condition.Peer, generation uint
 			return err
 		}
 		config, _ := fresh.Config()
-		//lint:ignore SA1019 replkv itself may use it
 		if err := dir.Replace(from.ID, config, func() error { return dir.State.Replace(fresh) }); err != nil {
 			return err
 		}
@@ -176,7 +175,6 @@ func (k *Keeper) SendState(ctx context.Context, to string, index uint64, w io.Wr
 	if err != nil {
 		return err
 	}
-	//lint:ignore SA1019 replkv itself may use it
 	c.Resume(received)
 	k.cfg.Logger.Info("sending the state to repair a member", "to", to, "index", c.State.Index)
 	stream := c.Reader(k.cfg.Dir.Identity.Cluster())

@@ -42,17 +42,14 @@ func hashState(state *store.Store, req *peerpb.CompareRequest) (hashed, error) {
 	rev := kv.Revision(max(1, req.GetRevision()))
 	switch req.GetSubject() {
 	case peerpb.Subject_SUBJECT_CHAIN:
-		//lint:ignore SA1019 replkv itself may use it
 		sum, err := state.ChainAt(req.GetIndex())
 		return hashed{sum: string(sum[:])}, err
 	case peerpb.Subject_SUBJECT_ITEMS:
-		//lint:ignore SA1019 replkv itself may use it
 		s, err := state.HashSlice(rev, string(req.GetFrom()))
 		return hashed{sum: string(s.Sum[:]), next: s.Next, last: s.Next == "", items: s.Items, bytes: s.Bytes}, err
 	case peerpb.Subject_SUBJECT_RANGE:
 		return hashRange(state, rev, string(req.GetFrom()), string(req.GetTo()))
 	case peerpb.Subject_SUBJECT_LEASES:
-		//lint:ignore SA1019 replkv itself may use it
 		sum, err := state.LeaseHashAt(req.GetIndex())
 		return hashed{sum: string(sum[:])}, err
 	}

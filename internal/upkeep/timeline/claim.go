@@ -50,7 +50,6 @@ func (w *writer) openTimeline(ctx context.Context) error {
 		}
 	}
 	if end := tip.NewestObject(); !empty && w.leads() {
-		//lint:ignore SA1019 replkv itself may use it
 		if sum, err := w.cfg.State.ChainAt(end.Index); err == nil && catalog.ChainPrefix(sum[:]) != end.Chain {
 			w.markSuspect(end.Index)
 		}

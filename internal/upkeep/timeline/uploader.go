@@ -185,7 +185,6 @@ func (u *Uploader) Run(ctx context.Context) {
 		during, end := context.WithCancel(ctx)
 		detach := context.AfterFunc(u.cfg.Node.Leadership(), end)
 		leader, _, self := u.cfg.Node.Leader()
-		//lint:ignore SA1019 replkv itself may use it
 		usable := u.cfg.State.Refusal() == nil // a member whose state cannot be read may only upload the marker of suspect backups
 		switch term := u.cfg.State.State().CommandTerm; {
 		case len(u.identityHashes()) == 0:

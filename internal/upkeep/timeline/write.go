@@ -131,7 +131,6 @@ func (w *writer) end() {
 // step uploads at most one chunk, verifies earlier uploads, and starts the background jobs that are due. more is true if
 // the next step should follow without a pause.
 func (w *writer) step(ctx context.Context) (more bool, err error) {
-	//lint:ignore SA1019 replkv itself may use it
 	if err := w.cfg.State.Refusal(); err != nil {
 		return false, err
 	}

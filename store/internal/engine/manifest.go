@@ -95,7 +95,6 @@ func (w *manifestSums) verify() error {
 }
 
 func (w *manifestSums) verifyFile(name string, want written) error {
-	//lint:ignore SA1019 replkv itself may use it
 	f, err := disk.OpenUncached(w.FS, name)
 	if err != nil {
 		return disk.OpenError(err)

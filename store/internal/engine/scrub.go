@@ -51,10 +51,8 @@ func (e *Engine) scrubFile(fs disk.FS, name string) error {
 	path := fs.PathJoin(e.Dir, name)
 	damage := func() (err error) {
 		defer row.Unpanic(&err)
-		//lint:ignore SA1019 replkv itself may use it
 		return disk.VerifyOnDisk(fs, path)
 	}()
-	//lint:ignore SA1019 replkv itself may use it
 	if damage == nil || disk.NoResources(damage) {
 		return damage
 	}
