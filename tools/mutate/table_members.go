@@ -19,7 +19,7 @@ var ofMembers = []mutant{
 	{
 		name: "a member that may not vote keeps raising its term",
 		file: "internal/member/campaign/campaign.go",
-		old:  "case s.Abstains && s.SoleVoter:",
+		old:  "case m.Abstains && m.SoleVoter:",
 		new:  "case false:",
 		by:   trial{pkg: "tests/cluster", run: "^TestFirstMemberDoesNotLeadAgain$", why: `it is the candidate of term`},
 	},

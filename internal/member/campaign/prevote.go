@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/bridge/vacancy"
 	"github.com/replkv/replkv/internal/member/timeouts"
 )
@@ -14,8 +15,8 @@ var (
 	ErrReplaced    = errors.New("the candidate did not work properly as the leader, so the others campaign first")
 	ErrDoubted     = errors.New("large messages to or from the candidate do not arrive, so the others campaign first")
 	ErrUnreachable = errors.New("the candidate was replaced as the leader and still refuses connections, so the others campaign first")
-	ErrOwnTurn     = errors.New("this member campaigns for the same term, and goes first")
-	ErrOthersTurn  = errors.New("this member supports another candidate for the same term, which goes first")
+	ErrSelfFirst   = errors.New("this member campaigns for the same term, and goes first")
+	ErrOtherFirst  = errors.New("this member supports another candidate for the same term, which goes first")
 )
 
 // Asker is what speaks against a member that asks for a pre-vote.
@@ -26,10 +27,10 @@ type Asker struct {
 	Unreachable bool              // it was the leader until it refused connections, and still refuses them
 }
 
-func (s *Situation) distrust() error {
-	a := s.Asker
-	switch recent := a.Leaderless < s.allow(timeouts.CampaignDelay); {
-	case a.Replaced > 0 && a.Leaderless < s.allow(a.Replaced):
+// Distrust returns why the asker gets no pre-vote, or nil.
+func (t Timing) Distrust(a Asker) error {
+	switch recent := a.Leaderless < t.allow(timeouts.CampaignDelay); {
+	case a.Replaced > 0 && a.Leaderless < t.allow(a.Replaced):
 		return ErrReplaced
 	case a.Doubted && recent:
 		return ErrDoubted
@@ -53,15 +54,27 @@ type Contest struct {
 	Standing  bool // this member has passed the pre-vote, and asks for votes
 }
 
-// objection keeps a member with the candidate that it supports for the time hold. That one keeps its pre-vote, so among five voters,
+// Grace returns how long pre-votes may be withheld to break a tie.
+func (t Timing) Grace() time.Duration {
+	return timeouts.TieBreak.Of(t.ElectionTimeout) + busy.VoteTrips*t.Allowance + voteSyncs*t.Sync
+}
+
+// Yields reports whether the member holds back its own requests for pre-votes.
+func (t Timing) Yields(c Contest) bool { return c.Backed != nil && c.Age < t.Grace() }
+
+// Objection returns why the contest's candidate gets no pre-vote, or nil.
+//
+// A member stays with the candidate that it supports for a while. That candidate keeps its pre-vote, so among five voters,
 // a second one could pass beside it.
-func (c *Contest) objection(hold time.Duration) error {
+func (t Timing) Objection(c Contest) error {
+	// In a busy process, most requests overlap, and only the fixed order keeps the voters from blocking each other.
+	hold := timeouts.NextCandidate.Of(t.ElectionTimeout) - t.Allowance
 	switch {
-	case c.Candidate == nil:
+	case c.Candidate == nil, c.Age >= t.Grace():
 	case c.Standing, c.Overlaps && c.Backed == nil && winsTie(c.Own, *c.Candidate):
-		return ErrOwnTurn
+		return ErrSelfFirst
 	case c.Backed != nil && c.Backed.ID != c.Candidate.ID && (c.BackedFor < hold || winsTie(*c.Backed, *c.Candidate)):
-		return ErrOthersTurn
+		return ErrOtherFirst
 	}
 	return nil
 }

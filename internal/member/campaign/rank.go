@@ -18,18 +18,24 @@ type Vacancy struct {
 	Exchange time.Duration // how long it took until a majority agreed
 }
 
-// turn returns how long the member lets others go first. step is what one of them needs to reach all voters.
-func (s *Situation) turn(step time.Duration) (pause time.Duration, campaigns bool) {
-	v := s.Vacancy
+// step returns how long a candidate needs to reach all voters.
+func (t Timing) step() time.Duration { return t.allow(timeouts.NextCandidate) + voteSyncs*t.Sync }
+
+// RankAgain returns how long an election for a vacancy may take before the member regards it as lost.
+func (t Timing) RankAgain() time.Duration { return 3 * t.step() }
+
+// Delay reports whether the member campaigns for a vacancy, and how long it lets others go first after a majority has agreed.
+// chance is a random number from 0 up to 1.
+func (t Timing) Delay(v Vacancy, chance float64) (pause time.Duration, campaigns bool) {
 	rank, ok := v.rank()
 	if !ok {
 		return 0, false
 	}
-	spread := 1 + s.Chance/2 // in case two members have ranked different reports
-	pause = time.Duration(float64(rank) * spread * float64(step+2*v.Exchange))
+	spread := 1 + chance/2 // in case two members have ranked different reports
+	pause = time.Duration(float64(rank) * spread * float64(t.step()+2*v.Exchange))
 	// A follower may go first if it has not answered, or if it is still in the previous term, where its log can grow.
 	if v.Missing || slices.ContainsFunc(v.Others, func(r vacancy.Report) bool { return r.Will >= vacancy.Reluctant && r.Term < v.Own.Term }) {
-		pause += v.Exchange + timeouts.PollWaiting.Of(s.ElectionTimeout)
+		pause += v.Exchange + timeouts.PollWaiting.Of(t.ElectionTimeout)
 	}
 	return pause, true
 }

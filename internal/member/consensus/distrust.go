@@ -268,13 +268,13 @@ func (n *Node) CheckLeader(term uint64) error {
 // CheckCandidate returns an error if a member's request for a pre-vote must be refused. A transfer
 // of leadership needs no pre-votes, so an operator can still make that member the leader.
 func (n *Node) CheckCandidate(id string) error {
-	d, s := n.distrust, n.pace()
-	s.Asker = &campaign.Asker{Leaderless: time.Since(n.Raft().LastContact()), Doubted: d.successors.doubts(id), Unreachable: n.gone.stillRefuses(id)}
+	d := n.distrust
+	asker := campaign.Asker{Leaderless: time.Since(n.Raft().LastContact()), Doubted: d.successors.doubts(id), Unreachable: n.gone.stillRefuses(id)}
 	d.mu.Lock()
 	r, ok := d.replaced[id]
 	d.mu.Unlock()
 	if ok && time.Since(r.at) < d.takes(timeouts.Probation) {
-		s.Asker.Replaced = r.delay()
+		asker.Replaced = r.delay()
 	}
-	return campaign.Decide(s).Objection
+	return n.timing().Distrust(asker)
 }

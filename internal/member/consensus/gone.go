@@ -55,10 +55,10 @@ func (g *goneWatch) run() {
 	}
 }
 
-// check campaigns if the leader is gone, and it is this member's turn. ctx ends when the leader changes.
+// check campaigns if the leader is gone, once this member's delay has passed. ctx ends when the leader changes.
 func (g *goneWatch) check(ctx context.Context, l Leader, e Election) {
 	n := g.node
-	ctx, cancel := context.WithTimeout(ctx, n.campaignTime()) // then raft's own timeout applies
+	ctx, cancel := context.WithTimeout(ctx, n.timing().CampaignTime()) // then raft's own timeout applies
 	defer cancel()
 	if !g.isGone(ctx, l, e) {
 		return
@@ -80,7 +80,7 @@ func (g *goneWatch) check(ctx context.Context, l Leader, e Election) {
 	g.fill(ctx, l.ID, own)
 }
 
-// fill publishes the finding that the term of own has no leader, and campaigns if it becomes this member's turn. The
+// fill publishes the finding that the term of own has no leader, and campaigns after this member's delay. The
 // finding stands until ctx is done. former is the leader that is gone.
 func (g *goneWatch) fill(ctx context.Context, former string, own vacancy.Report) {
 	n := g.node
@@ -90,7 +90,7 @@ func (g *goneWatch) fill(ctx context.Context, former string, own vacancy.Report)
 	follows := func() bool {
 		return ctx.Err() == nil && n.Raft().State() == raft.Follower && n.Raft().CurrentTerm() == own.Term && g.will() >= vacancy.Reluctant
 	}
-	if g.awaitTurn(ctx, former, own) && g.peers.Campaign(ctx, follows) {
+	if g.awaitDelay(ctx, former, own) && g.peers.Campaign(ctx, follows) {
 		g.stood = own.Term
 		n.cfg.Logger.Info("starting an election, because a majority finds the leader gone", "leader", former)
 	}
@@ -101,7 +101,7 @@ func (g *goneWatch) fill(ctx context.Context, former string, own vacancy.Report)
 // the followers have compared their logs. No more can arrive in the next term, so the second comparison holds.
 func (g *goneWatch) rankAgain(e Election) {
 	n, term := g.node, e.Term+1
-	ctx, cancel := context.WithTimeout(n.cfg.Ctx, n.campaignTime())
+	ctx, cancel := context.WithTimeout(n.cfg.Ctx, n.timing().CampaignTime())
 	defer cancel()
 	for began := time.Now(); ctx.Err() == nil; wait.Pause(ctx, g.refusals, timeouts.PollMemory.Of(n.cfg.ElectionTimeout)) {
 		l, leadership := n.leader.current()
@@ -115,7 +115,7 @@ func (g *goneWatch) rankAgain(e Election) {
 		}
 		g.deposed.Store(&e)
 		lost := g.refused.Load() == term && !n.ballot.promised(term, n.cfg.ID)
-		if lost || time.Since(began) > campaign.Decide(n.pace()).RankAgain {
+		if lost || time.Since(began) > n.timing().RankAgain() {
 			if n.Raft().State() != raft.Follower { // raft lets a candidate start over only after its timeout
 				own.Will = vacancy.Declines
 			}
@@ -156,8 +156,8 @@ func (g *goneWatch) isGone(ctx context.Context, l Leader, e Election) bool {
 	}
 }
 
-// awaitTurn follows the reports of the other followers, and returns true once this member should campaign.
-func (g *goneWatch) awaitTurn(ctx context.Context, leader string, own vacancy.Report) bool {
+// awaitDelay follows the reports of the other followers, and returns true once this member should campaign.
+func (g *goneWatch) awaitDelay(ctx context.Context, leader string, own vacancy.Report) bool {
 	n, voters, began := g.node, g.node.Voters(), time.Now()
 	others := n.otherFollowers(voters, leader)
 	reports, latest := make(chan vacancy.Report), map[string]vacancy.Report{}
@@ -166,12 +166,12 @@ func (g *goneWatch) awaitTurn(ctx context.Context, leader string, own vacancy.Re
 		n.cfg.Go(func() { g.poll(ctx, v, reports) })
 	}
 	var agreed time.Time // when a majority first agreed
-	var turn <-chan time.Time
+	var due <-chan time.Time
 	for chance := rand.Float64(); ; {
 		select {
 		case <-ctx.Done():
 			return false
-		case <-turn:
+		case <-due:
 			return true
 		case r := <-reports:
 			if n.CheckCandidate(r.ID) != nil {
@@ -179,12 +179,13 @@ func (g *goneWatch) awaitTurn(ctx context.Context, leader string, own vacancy.Re
 			}
 			latest[r.ID] = r
 		}
-		s, since := n.pace(), cmp.Or(agreed, time.Now())
-		s.Chance, s.Vacancy = chance, &campaign.Vacancy{Own: own, Others: slices.Collect(maps.Values(latest)), Voters: len(voters),
+		since := cmp.Or(agreed, time.Now())
+		reported := campaign.Vacancy{Own: own, Others: slices.Collect(maps.Values(latest)), Voters: len(voters),
 			Missing: len(latest) < len(others), Exchange: since.Sub(began)}
-		turn = nil
-		if plan := campaign.Decide(s); plan.Campaigns {
-			agreed, turn = since, time.After(time.Until(since.Add(plan.Turn)))
+		due = nil
+		if delay, campaigns := n.timing().Delay(reported, chance); campaigns {
+			agreed = since
+			due = time.After(time.Until(since.Add(delay)))
 		}
 	}
 }

@@ -20,7 +20,6 @@ import (
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/bridge/vacancy"
 	"github.com/replkv/replkv/internal/codec/leasetable"
-	"github.com/replkv/replkv/internal/member/campaign"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/raftlog"
@@ -135,7 +134,7 @@ func (n *Node) Start(m Machine, v Voter, o Observer) error {
 	n.machine, n.voter, n.observer = m, v, o
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(n.cfg.ID)
-	usual := campaign.Decide(n.pace()).Usual
+	usual := n.timing().Usual()
 	c.HeartbeatTimeout, c.ElectionTimeout = usual.Heartbeat, usual.Election
 	// A leader that gets no answers waits as long as its followers do. The lease is a nanosecond shorter
 	// because lookForLeader shortens HeartbeatTimeout by that much, and raft refuses a longer lease.

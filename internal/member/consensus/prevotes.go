@@ -31,34 +31,35 @@ type preVotes struct {
 // contestGraces is after how many grace periods a contest is forgotten, so that a later one for the same term has its own.
 const contestGraces = 3
 
-// decideLocked returns the plan for term. candidate is nil unless it asks for a pre-vote.
-func (v *preVotes) decideLocked(term uint64, candidate *vacancy.Report) campaign.Plan {
-	n, s := v.node, v.node.pace()
+// contestLocked returns the contest for term, which is empty if that term is over. candidate is nil unless it asks for a pre-vote.
+func (v *preVotes) contestLocked(term uint64, candidate *vacancy.Report) campaign.Contest {
+	n := v.node
 	if term < v.term {
-		return campaign.Decide(s)
+		return campaign.Contest{}
 	}
-	if term > v.term || (!v.began.IsZero() && time.Since(v.began) > contestGraces*campaign.Decide(s).Grace) {
+	forgotten := !v.began.IsZero() && time.Since(v.began) > contestGraces*n.timing().Grace()
+	if term > v.term || forgotten {
 		v.term, v.began, v.backed, v.granted = term, time.Time{}, nil, false
 	}
-	s.Contest = &campaign.Contest{Age: time.Since(v.began), Backed: v.backed, BackedFor: time.Since(v.backedAt), Candidate: candidate}
+	c := campaign.Contest{Age: time.Since(v.began), Backed: v.backed, BackedFor: time.Since(v.backedAt), Candidate: candidate}
 	if candidate != nil {
 		if v.began.IsZero() {
-			v.began, s.Contest.Age = time.Now(), 0
+			v.began, c.Age = time.Now(), 0
 		}
 		end, campaigns := n.log.end(), n.Raft().State() == raft.Candidate
-		s.Contest.Own = vacancy.Report{ID: n.cfg.ID, LogTerm: end.Term, LogIndex: end.Index}
-		s.Contest.Overlaps = campaigns && (v.asking[candidate.ID] > 0 || v.granted)
-		s.Contest.Standing = campaigns && n.Raft().CurrentTerm() == term
+		c.Own = vacancy.Report{ID: n.cfg.ID, LogTerm: end.Term, LogIndex: end.Index}
+		c.Overlaps = campaigns && (v.asking[candidate.ID] > 0 || v.granted)
+		c.Standing = campaigns && n.Raft().CurrentTerm() == term
 	}
-	return campaign.Decide(s)
+	return c
 }
 
 // supports reports whether a pre-vote that raft has granted may be sent.
 func (v *preVotes) supports(candidate vacancy.Report) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	objection := v.decideLocked(candidate.Term, &candidate).Objection
-	if objection == campaign.ErrOwnTurn { // the candidate has given up its leader, so it would grant a request
+	objection := v.node.timing().Objection(v.contestLocked(candidate.Term, &candidate))
+	if objection == campaign.ErrSelfFirst { // the candidate has given up its leader, so it would grant a request
 		close(v.retry)
 		v.retry = make(chan struct{})
 	}
@@ -74,7 +75,7 @@ func (v *preVotes) ask(id string, term uint64, send func() (granted bool)) (gran
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	retry = v.retry
-	if v.decideLocked(term, nil).Yields {
+	if v.node.timing().Yields(v.contestLocked(term, nil)) {
 		return false, retry
 	}
 	v.asking[id]++
@@ -85,7 +86,7 @@ func (v *preVotes) ask(id string, term uint64, send func() (granted bool)) (gran
 	if v.asking[id] == 0 {
 		delete(v.asking, id)
 	}
-	granted = granted && !v.decideLocked(term, nil).Yields
+	granted = granted && !v.node.timing().Yields(v.contestLocked(term, nil))
 	v.granted = v.granted || (granted && term == v.term)
 	return granted, retry
 }
@@ -109,7 +110,7 @@ func (t *watchedTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddres
 			return err == nil && resp.Granted
 		})
 		resp.Granted = granted
-		if err != nil || granted || resp.Term > req.Term || !stands() || time.Since(began) > n.campaignTime() {
+		if err != nil || granted || resp.Term > req.Term || !stands() || time.Since(began) > n.timing().CampaignTime() {
 			return err
 		}
 		wait.Pause(n.cfg.Ctx, retry, pause/2+rand.N(pause))

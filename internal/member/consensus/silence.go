@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/wait"
-	"github.com/replkv/replkv/internal/member/campaign"
 )
 
 // watchSilence makes raft check on its leader as soon as a heartbeat is overdue. Each member waits
@@ -15,15 +14,7 @@ import (
 // to notice a dead leader, and a majority has to notice before a new leader can be elected.
 func (w *leaderWatch) watchSilence() {
 	chance := rand.Float64()
-	plan := func(busy bool) campaign.Plan {
-		s := w.node.pace()
-		s.Chance = chance
-		if !busy {
-			s.Allowance = 0
-		}
-		return campaign.Decide(s)
-	}
-	timer := time.NewTimer(plan(false).GiveUp)
+	timer := time.NewTimer(w.node.timing().Idle().GiveUp(chance))
 	defer timer.Stop()
 	for {
 		select {
@@ -39,23 +30,22 @@ func (w *leaderWatch) watchSilence() {
 			silent = 0 // a rejected append names the leader, but raft does not count it as contact
 		}
 		w.node.retime()
-		now := plan(true)
-		if silent >= now.GiveUp {
+		now := w.node.timing()
+		if silent >= now.GiveUp(chance) {
 			w.node.lookForLeader()
 			silent = 0
 		}
-		if silent < now.Silence {
+		if silent < now.Silence() {
 			chance = rand.Float64()
 		}
-		timer.Reset(min(plan(true).GiveUp-silent, plan(false).GiveUp)) // a peak may end before that
+		now = w.node.timing()
+		timer.Reset(min(now.GiveUp(chance)-silent, now.Idle().GiveUp(chance))) // a peak may end before that
 	}
 }
 
 // electSelf makes the only voter the leader soon after its start.
 func (n *Node) electSelf() {
-	s := n.pace()
-	s.EmptyLog = n.Raft().LastIndex() <= 1
-	if pause := campaign.Decide(s).Start; pause > 0 {
+	if pause := n.timing().Start(n.Raft().LastIndex()); pause > 0 {
 		wait.Pause(n.cfg.Ctx, nil, pause)
 	}
 	if n.cfg.Ctx.Err() == nil && n.voter.MayVote() == nil {

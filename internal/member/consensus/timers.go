@@ -1,8 +1,6 @@
 package consensus
 
 import (
-	"time"
-
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/member/campaign"
@@ -10,32 +8,35 @@ import (
 
 // This file sets raft's timers while it runs. Package campaign decides.
 
-// pace returns the part of the member's situation that does not depend on raft.
-func (n *Node) pace() campaign.Situation {
-	return campaign.Situation{ElectionTimeout: n.cfg.ElectionTimeout, HeartbeatInterval: n.cfg.HeartbeatInterval, Alone: n.cfg.Alone,
+// timing returns the settings and measurements that hold at the moment.
+func (n *Node) timing() campaign.Timing {
+	return campaign.Timing{ElectionTimeout: n.cfg.ElectionTimeout, HeartbeatInterval: n.cfg.HeartbeatInterval, Alone: n.cfg.Alone,
 		Allowance: n.cfg.Busy.Allowance(), Sync: n.delays.expected(), LeaderGone: n.gone.vacant.Load()}
 }
 
-// campaignTime returns the least time after which raft starts another election.
-func (n *Node) campaignTime() time.Duration { return campaign.Decide(n.pace()).CampaignTime }
+// member returns the state on which raft's timers depend.
+func (n *Node) member() campaign.Member {
+	m := campaign.Member{Abstains: n.voter.MayVote() != nil}
+	if m.Abstains {
+		m.SoleVoter = n.soleVoter()
+	}
+	switch n.Raft().State() {
+	case raft.Leader:
+		m.Role = campaign.Leader
+	case raft.Candidate:
+		m.Role = campaign.Candidate
+	}
+	return m
+}
 
 // retime adapts raft's timers to the member's role, and to how busy its process is.
 func (n *Node) retime() {
 	n.retiming.Lock()
 	defer n.retiming.Unlock()
-	c, s := n.Raft().ReloadableConfig(), n.pace()
-	switch n.Raft().State() {
-	case raft.Leader:
-		s.Role = campaign.Leader
-	case raft.Candidate:
-		s.Role = campaign.Candidate
-	}
-	s.Timers = campaign.Timers{Heartbeat: c.HeartbeatTimeout, Election: c.ElectionTimeout}
-	if s.Abstains = n.voter.MayVote() != nil; s.Abstains {
-		s.SoleVoter = n.soleVoter()
-	}
-	timers := campaign.Decide(s).Timers
-	if timers == s.Timers {
+	c := n.Raft().ReloadableConfig()
+	current := campaign.Timers{Heartbeat: c.HeartbeatTimeout, Election: c.ElectionTimeout}
+	timers := n.timing().Timers(n.member(), current)
+	if timers == current {
 		return
 	}
 	c.HeartbeatTimeout, c.ElectionTimeout = timers.Heartbeat, timers.Election
