@@ -161,7 +161,7 @@ func (db *DB) newRevival() *membership.Revival {
 	if !db.cfg.revives() {
 		return nil
 	}
-	r := &timeline.AutoRestorer{Archive: db.cfg.Archive, DirectoryID: db.dir.Identity.Claim().Incarnation, Prepare: db.dir.Prepare, Discard: db.dir.Discard, Logger: db.log}
+	r := &timeline.AutoRestorer{Archive: db.cfg.Archive, DirectoryID: db.dir.Identity.Recorded().Incarnation, Prepare: db.dir.Prepare, Discard: db.dir.Discard, Logger: db.log}
 	return &membership.Revival{Used: r.HasData, Restore: r.Restore, Install: func(s *store.Store) error { return db.fsm.installRestored(db.trans, s) }}
 }
 

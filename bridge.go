@@ -134,7 +134,7 @@ func (b bridged) History() (compacted, newest Revision) {
 
 func (b bridged) Filled() bool {
 	m, _ := b.db.state.Member(b.db.cfg.ID)
-	return m.Added > 0 && m.Incarnation == b.db.dir.Identity.Claim().Incarnation
+	return m.Added > 0 && m.Incarnation == b.db.dir.Identity.Recorded().Incarnation
 }
 
 func (b bridged) KeepAgedEvents() { b.db.keepsAgedEvents.Store(true) }

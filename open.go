@@ -81,7 +81,7 @@ func open(cfg Config) (_ *DB, err error) {
 	}
 	db := &DB{cfg: cfg, log: cfg.Logger, began: time.Now(), failing: failing.NewBoard(cfg.Logger), audit: audit.New(cfg.Logger), gate: guard,
 		gone: make(chan struct{}), backups: make(chan struct{}, maxBackups), leaseLists: make(wait.Slots, maxLeaseLists), longReads: wait.ProcessorSlots()}
-	db.busy = busy.NewMeter(timeouts.MostAllowance.Of(cfg.ElectionTimeout), timeouts.TurnMemory.Of(cfg.ElectionTimeout), cfg.edges().Turn)
+	db.busy = busy.NewMeter(timeouts.MostAllowance.Of(cfg.ElectionTimeout), timeouts.LatencyMemory.Of(cfg.ElectionTimeout), cfg.edges().Latency)
 	db.door = bridge.NewDoor(bridged{db})
 	db.ctx, db.cancel = context.WithCancelCause(context.Background())
 	if err := db.open(); err != nil {
@@ -182,7 +182,7 @@ func (c *Config) dataDir() datadir.Config {
 // started. They are closures because transport.Config is released API.
 func (db *DB) openTransport() (err error) {
 	addr := cmp.Or(db.cfg.Addr, datadir.LocalAddr)
-	id := db.dir.Identity.Claim()
+	id := db.dir.Identity.Recorded()
 	cfg := transport.Config{
 		ID: db.cfg.ID, Addr: addr,
 		Cluster: db.dir.Identity.Cluster(), Incarnation: id.Incarnation, Since: id.Since, Starts: membership.Starts(id.Starts), Release: db.cfg.release(),

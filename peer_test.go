@@ -43,7 +43,7 @@ func TestForwardRefuses(t *testing.T) {
 		"an admission":               one(command.NoSession, &command.Op{Kind: command.Admit, Member: []byte("b")}),
 		"a session inside a session": one(session, &command.Op{Kind: command.OpenSession, Session: session}),
 		"a session of another": one(command.NoSession, &command.Op{Kind: command.OpenSession, Session: session, Member: []byte(db.cfg.ID), Ordinal: 1,
-			Incarnation: db.dir.Identity.Claim().Incarnation, Since: 1, Starts: []command.Start{{Number: 1 << 40, Boot: 1}}}),
+			Incarnation: db.dir.Identity.Recorded().Incarnation, Since: 1, Starts: []command.Start{{Number: 1 << 40, Boot: 1}}}),
 		"cut short": one(session, set)[:20],
 		"too long":  make([]byte, 4<<20),
 	} {
@@ -148,7 +148,7 @@ const (
 // number in the session.
 func fuzzPeer(ctx context.Context, t *testing.T, db *DB, how byte, b []byte, seq *uint64) error {
 	h := &db.peers
-	incarnation, token := db.dir.Identity.Claim().Incarnation, db.dir.Identity.Token()
+	incarnation, token := db.dir.Identity.Recorded().Incarnation, db.dir.Identity.Token()
 	b = bytes.ReplaceAll(b, fuzzIncarnation[:], incarnation[:])
 	n := 1 + int(how>>7)
 	message := func(m proto.Message, call func() (proto.Message, error)) error {

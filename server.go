@@ -46,7 +46,7 @@ func ServerOptions() []grpc.ServerOption { return netlimit.ServerOptions(transpo
 // one of those.
 //
 // Together with [ServerOptions], it also limits how much memory clients can occupy. Above 64 MiB of incomplete
-// requests, connections with many of them take turns. Above 64 MiB of unread responses, further large ones
+// requests, connections with many of them are read one at a time. Above 64 MiB of unread responses, further large ones
 // wait. A connection is closed if it holds much and makes no progress, or if its own incomplete requests exceed 256 MiB.
 // A single response above 128 MiB is refused. Other protocols, and calls that the application passes to
 // [grpc.Server.ServeHTTP], are not counted. See docs/limits.md.

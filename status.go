@@ -193,7 +193,7 @@ func (db *DB) status() (Status, *health.Facts) {
 	for i := range s.Members {
 		s.Members[i].Down = f.Down(&f.Members[i])
 	}
-	s.ProcessorWait = db.busy.Turn()
+	s.ProcessorWait = db.busy.Latency()
 	v := health.Judge(f)
 	s.Health = Health{State: HealthState(v.State), Reason: v.Reason, Cause: HealthCause(v.Cause), Advice: v.Advice, Link: health.TopicOf(v, f).Link()}
 	return s, f

@@ -46,13 +46,13 @@ func (c *Client) round(ctx context.Context, op string, eff effect, fn call) erro
 	if !ok {
 		until = time.Now().Add(c.timeout)
 	}
-	return c.turns(ctx, until, op, eff, fn)
+	return c.roundUntil(ctx, until, op, eff, fn)
 }
 
-// turns is like round, but uses until instead of ctx's deadline. It goes round again, for at most RequestTimeout, while a
+// roundUntil is like round, but uses until instead of ctx's deadline. It goes round again, for at most RequestTimeout, while a
 // member is stopping or a proxy has lost one, because the same address may lead to another member.
-func (c *Client) turns(ctx context.Context, until time.Time, op string, eff effect, fn call) error {
-	t := &turn{c: c, until: until, eff: eff, fn: fn}
+func (c *Client) roundUntil(ctx context.Context, until time.Time, op string, eff effect, fn call) error {
+	t := &callState{c: c, until: until, eff: eff, fn: fn}
 	if len(*c.endpoints.Load()) == 1 && brief[op] {
 		t.resend = firstResend
 	}
@@ -73,8 +73,8 @@ func (c *Client) turns(ctx context.Context, until time.Time, op string, eff effe
 // cause, and not with its deadline.
 const longestPause, leastTime = time.Second, 200 * time.Millisecond
 
-// turn is the state of one call.
-type turn struct {
+// callState is the state of one call.
+type callState struct {
 	c      *Client
 	until  time.Time
 	eff    effect
@@ -88,7 +88,7 @@ type turn struct {
 }
 
 // goRound tries each endpoint, and reports whether the call has succeeded.
-func (t *turn) goRound(ctx context.Context) bool {
+func (t *callState) goRound(ctx context.Context) bool {
 	c, all := t.c, *t.c.endpoints.Load()
 	t.again, t.unreachable = false, nil
 	lasting := false // whether another round would meet the same error
@@ -123,7 +123,7 @@ func (t *turn) goRound(ctx context.Context) bool {
 }
 
 // try makes one attempt at the first of n endpoints. See Client.attempt for better.
-func (t *turn) try(ctx context.Context, e *endpoint, n int) (better *endpoint, err *kv.Error, reached bool) {
+func (t *callState) try(ctx context.Context, e *endpoint, n int) (better *endpoint, err *kv.Error, reached bool) {
 	h := e.take(t.eff == streams)
 	defer h.release()
 	if why := h.connect(ctx, patience(t.until, n)); why != nil {
@@ -144,7 +144,7 @@ func (t *turn) try(ctx context.Context, e *endpoint, n int) (better *endpoint, e
 }
 
 // result returns the error of a call that has failed.
-func (t *turn) result(ctx context.Context) *kv.Error {
+func (t *callState) result(ctx context.Context) *kv.Error {
 	last := t.last
 	switch {
 	case last == nil:

@@ -289,7 +289,7 @@ func (w *writer) openSession() {
 	ctx, cancel := w.detach(first.ctx, time.Now().Add(w.c.timeout))
 	defer cancel()
 	var id []byte
-	err := w.c.turns(ctx, until, "OpenSession", settles, func(ctx context.Context, s services, opts ...grpc.CallOption) error {
+	err := w.c.roundUntil(ctx, until, "OpenSession", settles, func(ctx context.Context, s services, opts ...grpc.CallOption) error {
 		res, err := s.OpenSession(ctx, &replkvv1.OpenSessionRequest{}, opts...)
 		id = res.GetSession()
 		return err

@@ -265,7 +265,7 @@ func (s *Session) reserve(ctx context.Context, name string) (*place, error) {
 		return nil, err
 	}
 	for {
-		p, mine, err := s.claim(name)
+		p, mine, err := s.register(name)
 		if mine || err != nil {
 			return p, err
 		}
@@ -277,8 +277,8 @@ func (s *Session) reserve(ctx context.Context, name string) (*place, error) {
 	}
 }
 
-// claim returns a new place, or the earlier one if it is still being given up.
-func (s *Session) claim(name string) (p *place, mine bool, err error) {
+// register returns a new place, or the earlier one if it is still being given up.
+func (s *Session) register(name string) (p *place, mine bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.Err(); err != nil {

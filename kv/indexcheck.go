@@ -235,10 +235,10 @@ func (c *indexCheck[T]) value(x boundIndex[T], record Item, value string) error 
 	var row Item
 	var err error
 	if x.Unique { // a duplicate changes nothing, so the transaction need not depend on its holder, which may be busy
-		_, err = c.claimable(snapshotTx{&c.tx.ReadTx}, x, record.Key, value)
+		_, err = c.availableRow(snapshotTx{&c.tx.ReadTx}, x, record.Key, value)
 	}
 	if err == nil {
-		row, err = c.claimable(c.tx, x, record.Key, value)
+		row, err = c.availableRow(c.tx, x, record.Key, value)
 	}
 	p := IndexProblem{Index: x.Name, Key: record.Key, Err: err}
 	_, p.unrepaired = errors.AsType[*UniqueError](err)
@@ -260,8 +260,8 @@ func (c *indexCheck[T]) value(x boundIndex[T], record Item, value string) error 
 	return c.tx.Set(key, content, WithLease(record.Lease))
 }
 
-// claimable returns what is stored in the row for a value of a record, or a *UniqueError.
-func (c *indexCheck[T]) claimable(from txReader, x boundIndex[T], record, value string) (Item, error) {
+// availableRow returns what is stored in the row for a value of a record, or a *UniqueError.
+func (c *indexCheck[T]) availableRow(from txReader, x boundIndex[T], record, value string) (Item, error) {
 	key, _ := x.row(value, record)
 	row, err := optional(from.Get(key))
 	if err != nil {

@@ -158,7 +158,7 @@ func (t IndexedTable[T]) catchUp(tx *Tx, x boundIndex[T], record string) (proble
 		if problem != nil {
 			return problem, nil
 		}
-		wanted, err = t.claimRows(tx, []boundIndex[T]{x}, record, e.Value)
+		wanted, err = t.neededRows(tx, []boundIndex[T]{x}, record, e.Value)
 	}
 	if _, duplicate := errors.AsType[*UniqueError](err); duplicate {
 		return err, nil

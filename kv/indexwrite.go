@@ -179,7 +179,7 @@ func (t IndexedTable[T]) apply(tx *Tx, indexes upkeep[T], w *recordWrite[T]) (ol
 	}
 	var wanted []indexRow
 	if !w.delete {
-		if wanted, err = t.claimRows(tx, indexes.declared, w.key, w.value); err != nil {
+		if wanted, err = t.neededRows(tx, indexes.declared, w.key, w.value); err != nil {
 			return old, false, err
 		}
 	}
@@ -254,8 +254,8 @@ type indexRow struct {
 	content    []byte
 }
 
-// claimRows returns the rows that a record needs, or a *UniqueError.
-func (t IndexedTable[T]) claimRows(tx *Tx, indexes []boundIndex[T], record string, content T) (rows []indexRow, err error) {
+// neededRows returns the rows that a record needs, or a *UniqueError.
+func (t IndexedTable[T]) neededRows(tx *Tx, indexes []boundIndex[T], record string, content T) (rows []indexRow, err error) {
 	for _, x := range indexes {
 		for _, value := range x.values(content) {
 			key, holder := x.row(value, record)

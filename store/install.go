@@ -61,8 +61,8 @@ func (s *Store) checkSpace(h *streamHeader) error {
 }
 
 func (in *Incoming) receive(r io.Reader, h *streamHeader) error {
-	claimed, err := in.s.claimPartial(h.from)
-	if claimed {
+	acquired, err := in.s.acquirePartial(h.from)
+	if acquired {
 		return in.receivePartial(r, h)
 	}
 	if err = cmp.Or(err, h.checkWhole(), in.s.checkSpace(h)); err != nil {

@@ -7,7 +7,7 @@ package store
 // longReadKeys is how many keys a transaction may find in its ranges before it needs a slot.
 const longReadKeys = 2000
 
-// longReadSlot is one transaction's claim to a slot of the semaphore. If that is nil, there is no limit.
+// longReadSlot is one transaction's hold on a slot of the semaphore. If that is nil, there is no limit.
 type longReadSlot struct {
 	of    chan struct{}
 	taken bool

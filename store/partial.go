@@ -91,9 +91,9 @@ func (s *Store) dropPartialLocked() error {
 	return nil
 }
 
-// claimPartial deletes the files of other origins. If it returns true, the caller may write to partialDir(from), and must
+// acquirePartial deletes the files of other origins. If it returns true, the caller may write to partialDir(from), and must
 // call releasePartial.
-func (s *Store) claimPartial(from origin) (bool, error) {
+func (s *Store) acquirePartial(from origin) (bool, error) {
 	p := &s.partial
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -173,7 +173,7 @@ func (c *Checkpoint) Resume(received []byte) {
 	}
 }
 
-// receivePartial receives a stream into the directory that the caller has claimed, and then moves that to in.dir.
+// receivePartial receives a stream into the directory that the caller has acquired, and then moves that to in.dir.
 func (in *Incoming) receivePartial(r io.Reader, h *streamHeader) (err error) {
 	s, fs, dir := in.s, in.s.opts.FS, in.s.partialDir(h.from)
 	stream := &watchedReader{Reader: r}

@@ -45,8 +45,8 @@ type lock struct {
 	least kv.Revision          // older versions in memory may lack the writes of the previous holder
 }
 
-// claim returns a new entry for a name. If there is one already, it returns that and false.
-func (l *locks) claim(name string) (*lock, bool) {
+// register returns a new entry for a name. If there is one already, it returns that and false.
+func (l *locks) register(name string) (*lock, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if other := l.held[name]; other != nil {
@@ -56,7 +56,7 @@ func (l *locks) claim(name string) (*lock, bool) {
 	return l.held[name], true
 }
 
-// settle records the result of an attempt to acquire a claimed lock, which is nil after a failure.
+// settle records the result of an attempt to acquire a registered lock, which is nil after a failure.
 func (s *Storage) settle(ctx context.Context, name string, acquired *concurrency.Lock) {
 	s.locks.mu.Lock()
 	defer s.locks.mu.Unlock()
@@ -137,7 +137,7 @@ func lockName(name string) string { return "locks/" + url.PathEscape(name) }
 func (s *Storage) Lock(ctx context.Context, name string) error {
 	name = oneSpelling(name)
 	defer s.watch("lock", name)()
-	for other, own := s.locks.claim(name); !own; other, own = s.locks.claim(name) {
+	for other, own := s.locks.register(name); !own; other, own = s.locks.register(name) {
 		select {
 		case <-other.free:
 		case <-ctx.Done():
@@ -163,7 +163,7 @@ func (s *Storage) Lock(ctx context.Context, name string) error {
 // TryLock returns false if another caller holds the lock. Without a quorum, it returns an error.
 func (s *Storage) TryLock(ctx context.Context, name string) (bool, error) {
 	name = oneSpelling(name)
-	if _, own := s.locks.claim(name); !own {
+	if _, own := s.locks.register(name); !own {
 		return false, nil
 	}
 	defer s.watch("trylock", name)()

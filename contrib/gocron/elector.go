@@ -18,7 +18,7 @@ var ErrNotLeader = errors.New("this replica does not lead")
 type Elector struct {
 	store concurrency.Store
 
-	turn   chan struct{} // has an element while a call uses the fields below
+	slot   chan struct{} // has an element while a call uses the fields below
 	lock   *concurrency.Lock
 	closed bool
 }
@@ -26,12 +26,12 @@ type Elector struct {
 // NewElector returns an Elector that uses the keys below "leader/". The first replica that asks becomes the leader. If it
 // dies, another takes over at its first tick that is 15 s later.
 func NewElector(store concurrency.Store) *Elector {
-	return &Elector{store: store, turn: make(chan struct{}, 1)}
+	return &Elector{store: store, slot: make(chan struct{}, 1)}
 }
 
 func (e *Elector) enter(ctx context.Context) error {
 	select {
-	case e.turn <- struct{}{}:
+	case e.slot <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
@@ -46,7 +46,7 @@ func (e *Elector) IsLeader(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// A process that was paused may not have noticed a loss yet. All jobs of a tick ask at once, so this takes no turn.
+	// A process that was paused may not have noticed a loss yet. All jobs of a tick ask at once, so this takes no slot.
 	res, err := e.store.Txn(ctx, kv.Txn{If: []kv.Compare{held.IsOwner()}})
 	if err == nil && !res.Succeeded {
 		_, err = e.campaign(ctx, held)
@@ -59,7 +59,7 @@ func (e *Elector) campaign(ctx context.Context, lost *concurrency.Lock) (_ *conc
 	if err := e.enter(ctx); err != nil {
 		return nil, err
 	}
-	defer func() { <-e.turn }()
+	defer func() { <-e.slot }()
 	switch {
 	case e.closed:
 		return nil, ErrNotLeader
@@ -76,8 +76,8 @@ func (e *Elector) campaign(ctx context.Context, lost *concurrency.Lock) (_ *conc
 
 // Close lets another replica lead at once. Call it after the scheduler's Shutdown, and before the store is closed.
 func (e *Elector) Close(ctx context.Context) error {
-	e.turn <- struct{}{} // IsLeader returns within its patience
-	defer func() { <-e.turn }()
+	e.slot <- struct{}{} // IsLeader returns within its patience
+	defer func() { <-e.slot }()
 	e.closed = true
 	if e.lock == nil {
 		return nil

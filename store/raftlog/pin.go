@@ -116,11 +116,11 @@ func (g *Guard) BytesFrom(index uint64) int64 {
 func (g *Guard) clamp(first, high uint64) uint64 {
 	high = g.clampBytes(first, high)
 	g.expirePins()
-	return g.pins.claim(high)
+	return g.pins.beginTrim(high)
 }
 
-// claim returns the highest index up to high that no pin protects. The caller may delete the entries up to it.
-func (s *pins) claim(high uint64) uint64 {
+// beginTrim returns the highest index up to high that no pin protects. The caller may delete the entries up to it.
+func (s *pins) beginTrim(high uint64) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	high = s.unpinnedLocked(high)

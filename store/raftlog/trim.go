@@ -31,7 +31,7 @@ func (g *Guard) trim(keep uint64, tailBytes int64, flush func() (uint64, error))
 		if err != nil {
 			return 0, err
 		}
-		keep = g.pins.claim(max(min(keep, durable), 1)-1) + 1
+		keep = g.pins.beginTrim(max(min(keep, durable), 1)-1) + 1
 	}
 	err = l.write("trim", func() error {
 		if first, last := l.bounds(); first < keep && keep <= last {
@@ -51,7 +51,7 @@ func (g *Guard) empty(l *Log, flush func() (uint64, error)) (first uint64, err e
 	if err != nil {
 		return 0, err
 	}
-	durable = g.pins.claim(durable)
+	durable = g.pins.beginTrim(durable)
 	err = l.write("trim", func() error {
 		if err := l.dropSpares(); err != nil { // the new file would be one of them, and Open reads a whole file
 			return err

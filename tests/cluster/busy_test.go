@@ -20,14 +20,14 @@ import (
 	"github.com/replkv/replkv/store/disk/faultfs"
 )
 
-// longestTurn is the wait for a processor up to which docs/sizing.md says that the defaults hold.
-const longestTurn = 500 * time.Millisecond
+// longestLatency is the wait for a processor up to which docs/sizing.md says that the defaults hold.
+const longestLatency = 500 * time.Millisecond
 
 // guests is the README's cluster, in applications that can be busy.
 type guests struct {
 	*Cluster
-	turns [3]atomic.Int64
-	disks func(int) *faultfs.FS
+	latencies [3]atomic.Int64
+	disks     func(int) *faultfs.FS
 }
 
 func withGuests(t *testing.T, test func(t *testing.T, c *guests)) {
@@ -36,9 +36,9 @@ func withGuests(t *testing.T, test func(t *testing.T, c *guests)) {
 		c := &guests{}
 		var faults Option
 		faults, c.disks = withFaults()
-		c.Cluster = NewCluster(t, len(c.turns), faults, patient(time.Second), func(in *Cluster) {
+		c.Cluster = NewCluster(t, len(c.latencies), faults, patient(time.Second), func(in *Cluster) {
 			in.edges = func(i int, e *hook.Edges) {
-				e.Turn = func() time.Duration { return time.Duration(c.turns[i].Load()) }
+				e.Latency = func() time.Duration { return time.Duration(c.latencies[i].Load()) }
 			}
 		})
 		c.Quiesce()
@@ -49,15 +49,15 @@ func withGuests(t *testing.T, test func(t *testing.T, c *guests)) {
 	})
 }
 
-// busy makes members wait a turn for each sync, and for each message that they send or receive.
-func (c *guests) busy(turn time.Duration, members ...int) {
+// busy makes members wait for a processor once for each sync, and for each message that they send or receive.
+func (c *guests) busy(latency time.Duration, members ...int) {
 	for _, i := range members {
-		c.turns[i].Store(int64(turn))
-		c.disks(i).SetFault(faultfs.Slow(turn, faultfs.Of(faultfs.Sync, "/log/")))
+		c.latencies[i].Store(int64(latency))
+		c.disks(i).SetFault(faultfs.Slow(latency, faultfs.Of(faultfs.Sync, "/log/")))
 	}
-	for from := range c.turns {
-		for to := range c.turns {
-			c.in.Delay(from, to, time.Duration(c.turns[from].Load()+c.turns[to].Load()))
+	for from := range c.latencies {
+		for to := range c.latencies {
+			c.in.Delay(from, to, time.Duration(c.latencies[from].Load()+c.latencies[to].Load()))
 		}
 	}
 }
@@ -113,8 +113,8 @@ func (c *guests) serves(t *testing.T, begin func()) {
 
 func TestPeakOnAllMembers(t *testing.T) {
 	withGuests(t, func(t *testing.T, c *guests) {
-		c.serves(t, func() { c.busy(longestTurn, 0, 1, 2) })
-		if wait := c.DB(0).Status().ProcessorWait; wait != longestTurn {
+		c.serves(t, func() { c.busy(longestLatency, 0, 1, 2) })
+		if wait := c.DB(0).Status().ProcessorWait; wait != longestLatency {
 			t.Errorf("Status says %v", wait)
 		}
 	})
@@ -163,7 +163,7 @@ func TestSilentLeaderIsReplacedInAPeak(t *testing.T) {
 
 func TestAllowanceEndsWithThePeak(t *testing.T) {
 	withGuests(t, func(t *testing.T, c *guests) {
-		c.busy(longestTurn, 0, 1, 2)
+		c.busy(longestLatency, 0, 1, 2)
 		time.Sleep(5 * time.Second)
 		c.busy(0, 0, 1, 2)
 		time.Sleep(10 * time.Second)
@@ -215,7 +215,7 @@ func TestBusyLeaderThatHearsNothing(t *testing.T) {
 func TestSuccessorLastsInAPeak(t *testing.T) {
 	withGuests(t, func(t *testing.T, c *guests) {
 		leader, term := c.Leader(), c.DB(0).Status().Term
-		c.busy(longestTurn, 0, 1, 2)
+		c.busy(longestLatency, 0, 1, 2)
 		time.Sleep(5 * time.Second)
 		c.in.Crash(leader)
 		c.replaces(leader, 40*time.Second)
@@ -252,15 +252,17 @@ func TestFollowerUpdatesASharedKeyInAPeak(t *testing.T) {
 func TestShutdownKeepsTheQuorumInAPeak(t *testing.T) {
 	t.Parallel()
 	const peak = 300 * time.Millisecond
-	for _, test := range []struct{ deadline, ownTurn time.Duration }{{time.Second, peak}, {25 * time.Second, peak}, {5 * time.Second, 0}, {25 * time.Second, 0}} {
+	for _, test := range []struct{ deadline, ownLatency time.Duration }{{time.Second, peak}, {25 * time.Second, peak}, {5 * time.Second, 0}, {25 * time.Second, 0}} {
 		synctest.Test(t, func(t *testing.T) {
-			var turns [3]atomic.Int64
+			var latencies [3]atomic.Int64
 			bucket := &membucket.Bucket{}
 			c := assemble(t, 3, patient(time.Second), WithConfig(func(_ int, cfg *replkv.Config) {
 				cfg.Archive = archive.Config{Bucket: bucket, RestoreEmpty: true}
 			}))
 			c.in.Registry = new(cluster.Registry)
-			c.edges = func(i int, e *hook.Edges) { e.Turn = func() time.Duration { return time.Duration(turns[i].Load()) } }
+			c.edges = func(i int, e *hook.Edges) {
+				e.Latency = func() time.Duration { return time.Duration(latencies[i].Load()) }
+			}
 			for i := range 3 {
 				c.in.Registry.List(c.in.At(i).Addr, true)
 				c.Restart(i)
@@ -269,16 +271,16 @@ func TestShutdownKeepsTheQuorumInAPeak(t *testing.T) {
 			c.Lead(0)
 			time.Sleep(10 * time.Second)
 			c.retire(2)
-			turns[0].Store(int64(peak))
-			turns[1].Store(int64(test.ownTurn))
-			c.in.Delay(0, 1, peak+test.ownTurn)
-			c.in.Delay(1, 0, peak+test.ownTurn)
+			latencies[0].Store(int64(peak))
+			latencies[1].Store(int64(test.ownLatency))
+			c.in.Delay(0, 1, peak+test.ownLatency)
+			c.in.Delay(1, 0, peak+test.ownLatency)
 			time.Sleep(10 * time.Second)
 			ctx, cancel := context.WithTimeout(t.Context(), test.deadline)
 			defer cancel()
 			began := time.Now()
 			if err := c.DB(1).Shutdown(ctx); !errors.Is(err, replkv.ErrNoSuccessor) || time.Since(began) > test.deadline+100*time.Millisecond {
-				t.Errorf("with a deadline of %v and a turn of %v: %v after %v", test.deadline, test.ownTurn, err, time.Since(began))
+				t.Errorf("with a deadline of %v and a latency of %v: %v after %v", test.deadline, test.ownLatency, err, time.Since(began))
 			}
 			c.in.At(1).Down, c.in.At(1).Out = true, true
 			c.kill(0)

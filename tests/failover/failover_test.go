@@ -66,13 +66,13 @@ func TestOneElectionInAPeak(t *testing.T) {
 					leader := b.leader()
 					lock, err := concurrency.Acquire(b.t.Context(), b.DB((leader+1)%b.Len()), "lock", concurrency.LockConfig{})
 					b.check(err)
-					b.setTurn(150 * time.Millisecond)
+					b.setLatency(150 * time.Millisecond)
 					time.Sleep(5 * electionTimeout)
 					pause, terms := b.failOver(leader, test.fault)
 					if pauses = append(pauses, pause); terms > 1 {
 						repeated++
 					}
-					if b.setTurn(0); lock.Release(b.t.Context()) != nil {
+					if b.setLatency(0); lock.Release(b.t.Context()) != nil {
 						lost++
 					}
 					b.repair()

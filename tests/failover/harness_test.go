@@ -32,7 +32,7 @@ type testbed struct {
 	*cluster.Cluster
 	t *testing.T
 
-	turn       atomic.Int64           // how long a goroutine waits for a processor
+	latency    atomic.Int64           // how long a goroutine waits for a processor
 	firewalled atomic.Pointer[string] // the address whose port rejects new connections; may be nil
 	proxied    atomic.Bool            // a proxy accepts and closes the connections to a member that is down
 }
@@ -44,7 +44,7 @@ func withCluster(t *testing.T, voters int, test func(*testbed)) {
 		b.Config, b.Edges = b.configure, b.slowDown
 		defer b.Close()
 		b.check(b.Start())
-		b.setTurn(0)
+		b.setLatency(0)
 		time.Sleep(5 * electionTimeout) // the members learn their distances
 		test(b)
 	})
@@ -76,23 +76,23 @@ func (b *testbed) configure(_ int, cfg *replkv.Config) {
 }
 
 func (b *testbed) slowDown(_ int, e *hook.Edges) {
-	e.Turn = func() time.Duration { return time.Duration(b.turn.Load()) }
+	e.Latency = func() time.Duration { return time.Duration(b.latency.Load()) }
 	fs := faultfs.New(e.FS)
 	fs.SetFault(func(o faultfs.Op) error {
 		if o.Is(faultfs.Sync, "/log/") || o.Is(faultfs.Sync, "/floor") {
-			time.Sleep(syncTime + e.Turn())
+			time.Sleep(syncTime + e.Latency())
 		}
 		return nil
 	})
 	e.FS = fs
 }
 
-// setTurn makes each sync wait once for a processor, and each message twice.
-func (b *testbed) setTurn(turn time.Duration) {
-	b.turn.Store(int64(turn))
+// setLatency makes each sync wait once for a processor, and each message twice.
+func (b *testbed) setLatency(latency time.Duration) {
+	b.latency.Store(int64(latency))
 	for _, from := range b.Members {
 		for _, to := range b.Members {
-			b.Net.Delay(from.Host(), to.Host(), roundTrip/2+2*turn)
+			b.Net.Delay(from.Host(), to.Host(), roundTrip/2+2*latency)
 			b.Net.Jitter(from.Host(), to.Host(), roundTrip/2)
 		}
 	}
@@ -149,7 +149,7 @@ func (b *testbed) repair() {
 	b.firewalled.Store(nil)
 	b.proxied.Store(false)
 	b.Net.Heal()
-	b.setTurn(0)
+	b.setLatency(0)
 	for i, m := range b.Members {
 		if m.Down {
 			b.check(b.Open(i))

@@ -22,8 +22,8 @@ import (
 const (
 	processors     = 2
 	busyGoroutines = 32
-	// leastTurn is the mean wait for a processor that proves the peak. The usual wait is about 300 ms.
-	leastTurn = 50 * time.Millisecond
+	// leastLatency is the mean wait for a processor that proves the peak. The usual wait is about 300 ms.
+	leastLatency = 50 * time.Millisecond
 )
 
 func TestMain(m *testing.M) {
@@ -67,8 +67,8 @@ func runMember(cfg replkv.Config, probes string) error {
 			}
 		case "finish":
 			all.finish(ctx)
-			turn := meanTurn()
-			if out.note("a goroutine waits %v for a processor", turn); turn < leastTurn {
+			latency := meanLatency()
+			if out.note("a goroutine waits %v for a processor", latency); latency < leastLatency {
 				out.violation("the processors are not busy")
 			}
 		case "status":
@@ -106,7 +106,7 @@ func rawSleep(d time.Duration) {
 	syscall.RawSyscall(syscall.SYS_NANOSLEEP, uintptr(unsafe.Pointer(&spec)), 0, 0)
 }
 
-func meanTurn() time.Duration {
+func meanLatency() time.Duration {
 	const samples = 8
 	began := time.Now()
 	for range samples {

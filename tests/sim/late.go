@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	turnsPerPath = 2 // one in the sender, and one in the receiver
+	waitsPerPath = 2 // one in the sender, and one in the receiver
 	longestPeak  = 12 * time.Second
 	lastingPeak  = 24 // in election timeouts
 )
@@ -20,16 +20,16 @@ const (
 type lateness struct {
 	n       *nemesis
 	rng     *rand.Rand
-	current atomic.Int64                // see turn
-	delays  map[[2]string]time.Duration // of each path between hosts, without the turns
+	current atomic.Int64                // see latency
+	delays  map[[2]string]time.Duration // of each path between hosts, without the latencies
 	ended   bool
 }
 
-// turn returns how long a goroutine waits for a processor.
-func (l *lateness) turn() time.Duration { return time.Duration(l.current.Load()) }
+// latency returns how long a goroutine waits for a processor.
+func (l *lateness) latency() time.Duration { return time.Duration(l.current.Load()) }
 
-func (l *lateness) setTurn(turn time.Duration) {
-	l.current.Store(int64(turn))
+func (l *lateness) setLatency(latency time.Duration) {
+	l.current.Store(int64(latency))
 	for path, delay := range l.delays {
 		l.setDelay(path[0], path[1], delay)
 	}
@@ -38,7 +38,7 @@ func (l *lateness) setTurn(turn time.Duration) {
 // setDelay sets the delay that a path has outside of peaks.
 func (l *lateness) setDelay(from, to string, delay time.Duration) {
 	l.delays[[2]string{from, to}] = delay
-	l.n.c.Net.Delay(from, to, delay+turnsPerPath*l.turn())
+	l.n.c.Net.Delay(from, to, delay+waitsPerPath*l.latency())
 }
 
 func (l *lateness) between(least, most time.Duration) time.Duration {
@@ -46,12 +46,12 @@ func (l *lateness) between(least, most time.Duration) time.Duration {
 }
 
 func (l *lateness) beginPeak() {
-	l.setTurn(l.between(l.n.r.plan.election/16, l.n.r.plan.election/2))
-	l.n.note("every member is late: %v for a turn", l.turn())
+	l.setLatency(l.between(l.n.r.plan.election/16, l.n.r.plan.election/2))
+	l.n.note("every member is late: %v for a processor", l.latency())
 }
 
 func (l *lateness) endPeak() {
-	l.setTurn(0)
+	l.setLatency(0)
 	l.n.note("the members are no longer late")
 }
 
@@ -80,7 +80,7 @@ func (l *lateness) later(do func()) {
 // end ends the current peak, and prevents those that are planned.
 func (l *lateness) end() {
 	l.ended = true
-	l.setTurn(0)
+	l.setLatency(0)
 }
 
 // checkAlone gives a healthy cluster a lasting peak without any other fault. Every member must keep applying writes,

@@ -134,7 +134,7 @@ func (n *nemesis) edges(i int, e *hook.Edges) {
 	if e.TrailingLogs = n.r.plan.entries; v.eager {
 		v.eager, e.TrailingLogs = false, 0 // so that the member truncates its log even if the leader does not
 	}
-	e.Turn = n.late.turn
+	e.Latency = n.late.latency
 	e.Now = func() time.Time { return time.Now().Add(time.Duration(v.step.Load())) }
 }
 
@@ -142,7 +142,7 @@ func (n *nemesis) edges(i int, e *hook.Edges) {
 // may be lost.
 func (n *nemesis) usual() faultfs.Fault {
 	return func(o faultfs.Op) error {
-		if d := n.r.plan.sync + n.late.turn(); d > 0 && slowable(o) {
+		if d := n.r.plan.sync + n.late.latency(); d > 0 && slowable(o) {
 			pause(context.Background(), d)
 		}
 		return nil

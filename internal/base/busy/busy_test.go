@@ -9,10 +9,10 @@ import (
 
 const ms = time.Millisecond
 
-// turnsOf returns a scheduler whose turns take d for some time, and then no time.
-func turnsOf(d, lasting time.Duration) *scheduler {
+// latencyOf returns a scheduler whose turns take d for some time, and then no time.
+func latencyOf(d, lasting time.Duration) *scheduler {
 	end := time.Now().Add(lasting)
-	return &scheduler{turn: func() time.Duration {
+	return &scheduler{latency: func() time.Duration {
 		if time.Now().After(end) {
 			return 0
 		}
@@ -22,12 +22,12 @@ func turnsOf(d, lasting time.Duration) *scheduler {
 }
 
 func TestGatherEndsAlthoughCallersKeepArriving(t *testing.T) {
-	for _, turn := range []time.Duration{ms / 10, 5 * ms, 200 * ms} {
+	for _, latency := range []time.Duration{ms / 10, 5 * ms, 200 * ms} {
 		synctest.Test(t, func(t *testing.T) {
 			began, callers := time.Now(), 0
-			turnsOf(turn, time.Minute).gather(func() int { callers++; return callers })
-			if took := time.Since(began); took < gatherTime || took > gatherTime+turn {
-				t.Errorf("with turns of %v, it took %v", turn, took)
+			latencyOf(latency, time.Minute).gather(func() int { callers++; return callers })
+			if took := time.Since(began); took < gatherTime || took > gatherTime+latency {
+				t.Errorf("with a latency of %v, it took %v", latency, took)
 			}
 			time.Sleep(time.Hour)
 		})
@@ -36,7 +36,7 @@ func TestGatherEndsAlthoughCallersKeepArriving(t *testing.T) {
 
 func TestOnlyTheFirstYieldOfAPeakWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := turnsOf(200*ms, time.Minute)
+		s := latencyOf(200*ms, time.Minute)
 		s.yield()
 		for range 59 {
 			time.Sleep(time.Second)
@@ -52,7 +52,7 @@ func TestOnlyTheFirstYieldOfAPeakWaits(t *testing.T) {
 
 func TestObserverEndsWithoutUsers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := turnsOf(200*ms, time.Hour)
+		s := latencyOf(200*ms, time.Hour)
 		s.yield()
 		if time.Sleep(time.Minute); s.peak.Load() != nil {
 			t.Error("it still observes")
@@ -61,38 +61,38 @@ func TestObserverEndsWithoutUsers(t *testing.T) {
 }
 
 func TestAllowance(t *testing.T) {
-	for turn, want := range map[time.Duration]time.Duration{0: 0, 9 * ms: 0, 10 * ms: 80 * ms, 300 * ms: 2400 * ms, time.Hour: 6000 * ms} {
-		if got := allowance(turn, 6*time.Second); got != want {
-			t.Errorf("a turn of %v allows %v, want %v", turn, got, want)
+	for latency, want := range map[time.Duration]time.Duration{0: 0, 9 * ms: 0, 10 * ms: 80 * ms, 300 * ms: 2400 * ms, time.Hour: 6000 * ms} {
+		if got := allowance(latency, 6*time.Second); got != want {
+			t.Errorf("a latency of %v allows %v, want %v", latency, got, want)
 		}
 	}
 }
 
 func TestMeterFollowsAPeak(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := NewMeter(time.Minute, 4*time.Second, turnsOf(500*ms, ms).turn)
+		m := NewMeter(time.Minute, 4*time.Second, latencyOf(500*ms, ms).latency)
 		go m.Sample(t.Context(), 0)
-		if time.Sleep(100 * ms); m.Turn() != 100*ms {
-			t.Errorf("during the first long turn: %v", m.Turn())
+		if time.Sleep(100 * ms); m.Latency() != 100*ms {
+			t.Errorf("during the first long wait: %v", m.Latency())
 		}
 		for second, want := range []time.Duration{500 * ms, 500 * ms, 500 * ms, 500 * ms, 0} {
 			time.Sleep(time.Second)
-			if m.Sample(t.Context(), 0); m.Turn() != want {
-				t.Errorf("after %d s: %v, want %v", second+1, m.Turn(), want)
+			if m.Sample(t.Context(), 0); m.Latency() != want {
+				t.Errorf("after %d s: %v, want %v", second+1, m.Latency(), want)
 			}
 		}
 	})
 }
 
 func TestTimeoutCoversAPeakThatBeginsLater(t *testing.T) {
-	for turn, want := range map[time.Duration]time.Duration{0: time.Second, 250 * ms: 3 * time.Second, time.Hour: 7 * time.Second} {
+	for latency, want := range map[time.Duration]time.Duration{0: time.Second, 250 * ms: 3 * time.Second, time.Hour: 7 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
-			m, began := NewMeter(6*time.Second, time.Hour, func() time.Duration { return turn }), time.Now()
+			m, began := NewMeter(6*time.Second, time.Hour, func() time.Duration { return latency }), time.Now()
 			ctx, cancel := m.WithTimeout(t.Context(), time.Second, 1)
 			defer cancel()
 			m.Sample(ctx, 900*ms)
 			if <-ctx.Done(); time.Since(began) != want || context.Cause(ctx) != context.DeadlineExceeded {
-				t.Errorf("with turns of %v: %v after %v", turn, context.Cause(ctx), time.Since(began))
+				t.Errorf("with a latency of %v: %v after %v", latency, context.Cause(ctx), time.Since(began))
 			}
 		})
 	}

@@ -9,24 +9,24 @@ import (
 	"github.com/replkv/replkv/internal/base/wait"
 )
 
-// requestTurns is twice the turns that a request and its answer need if both processes are busy.
-const requestTurns = 8
+// requestWaits is twice the number of times that a request and its answer wait for a processor if both processes are busy.
+const requestWaits = 8
 
-// VoteTrips is how many allowances a vote needs, because each of its syncs may cost a turn too.
+// VoteTrips is how many allowances a vote needs, because each of its syncs may wait for a processor too.
 const VoteTrips = 2
 
 // allowance returns how much longer than usual to wait for a peer that is as busy as this process.
-func allowance(turn, most time.Duration) time.Duration {
-	if turn < longTurn {
+func allowance(latency, most time.Duration) time.Duration {
+	if latency < longLatency {
 		return 0
 	}
-	return min(requestTurns*turn, most)
+	return min(requestWaits*latency, most)
 }
 
-// MeasureAllowance is like Meter.Allowance, for a caller that rarely needs it. It waits for a turn.
+// MeasureAllowance is like Meter.Allowance, for a caller that rarely needs it. It takes one sample.
 func MeasureAllowance(most time.Duration) time.Duration { return allowance(process.measure(), most) }
 
-// Meter knows a member's recent turns. A nil Meter allows nothing. It is safe for concurrent use.
+// Meter knows a member's recent scheduling latencies. A nil Meter allows nothing. It is safe for concurrent use.
 type Meter struct {
 	most, memory time.Duration
 	measure      func() time.Duration
@@ -38,17 +38,17 @@ type Meter struct {
 }
 
 type sample struct {
-	turn time.Duration
-	at   time.Time
+	latency time.Duration
+	at      time.Time
 }
 
-// NewMeter returns a Meter that allows at most most, and forgets a turn after memory. measure replaces the real
+// NewMeter returns a Meter that allows at most most, and forgets a sample after memory. measure replaces the real
 // measurement unless it is nil.
 func NewMeter(most, memory time.Duration, measure func() time.Duration) *Meter {
 	return &Meter{most: most, memory: memory, measure: measure}
 }
 
-// Sample pauses, and then waits for one turn. It returns the turn, or by how much the pause was too long if that is more.
+// Sample pauses, and then measures the latency once. It returns that, or by how much the pause was too long if that is more.
 // One goroutine must call it in a loop.
 func (m *Meter) Sample(ctx context.Context, pause time.Duration) (delay time.Duration, err error) {
 	due := time.Now().Add(pause)
@@ -62,30 +62,30 @@ func (m *Meter) Sample(ctx context.Context, pause time.Duration) (delay time.Dur
 	if measure == nil {
 		measure = process.measure
 	}
-	turn := measure()
+	latency := measure()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	kept := m.longest[:0]
 	for _, s := range m.longest {
-		if s.turn > turn && time.Since(s.at) < m.memory {
+		if s.latency > latency && time.Since(s.at) < m.memory {
 			kept = append(kept, s)
 		}
 	}
-	m.longest = append(kept, sample{turn, time.Now()})
-	return max(late, turn), nil
+	m.longest = append(kept, sample{latency, time.Now()})
+	return max(late, latency), nil
 }
 
-// Turn returns the longest recent turn. A sample that is overdue counts too, so that the start of a peak is noticed early.
-func (m *Meter) Turn() (turn time.Duration) {
+// Latency returns the longest recent latency. A sample that is overdue counts too, so that the start of a peak is noticed early.
+func (m *Meter) Latency() (latency time.Duration) {
 	if due := m.sampling.Load(); due != nil {
-		turn = max(0, time.Since(*due))
+		latency = max(0, time.Since(*due))
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if len(m.longest) > 0 {
-		turn = max(turn, m.longest[0].turn)
+		latency = max(latency, m.longest[0].latency)
 	}
-	return turn
+	return latency
 }
 
 // Now is like the function Now, but follows a replaced measurement.
@@ -93,7 +93,7 @@ func (m *Meter) Now() bool {
 	if m == nil || m.measure == nil {
 		return Now()
 	}
-	return m.Turn() >= longTurn
+	return m.Latency() >= longLatency
 }
 
 // Allowance returns how much longer than usual to wait for a peer. It is 0 unless the process is busy.
@@ -101,7 +101,7 @@ func (m *Meter) Allowance() time.Duration {
 	if m == nil {
 		return 0
 	}
-	return allowance(m.Turn(), m.most)
+	return allowance(m.Latency(), m.most)
 }
 
 // Allow adds the allowance to the time that a peer has for an answer. It is not for a limit that a user has set, or on

@@ -1,6 +1,6 @@
 // Package busy adapts a store to an application that keeps all processors busy.
 //
-// A turn is how long a goroutine waits for a processor after it has yielded, or after the network or the disk has woken
+// The scheduling latency is how long a goroutine waits for a processor after it has yielded, or after the network or the disk has woken
 // it. In an idle process, that is microseconds. Each goroutine that computes adds 10 to 20 ms, divided by the number of
 // processors. docs/internals/busy.md has the rules that follow.
 package busy
@@ -12,18 +12,18 @@ import (
 )
 
 const (
-	// longTurn is the time slice of Go's scheduler. In a turn this long, another goroutine has used up its slice.
-	longTurn = 10 * time.Millisecond
-	// A peak ends with shortTurns turns in a row of less than half of longTurn. A single one may be luck.
-	shortTurns = 4
-	// unaskedTurns ends the observation of a peak in which no store is interested any more.
-	unaskedTurns = 64
+	// longLatency is the time slice of Go's scheduler. If the latency is this long, another goroutine has used up its slice.
+	longLatency = 10 * time.Millisecond
+	// A peak ends with shortSamples samples in a row of less than half of longLatency. A single one may be luck.
+	shortSamples = 4
+	// unaskedSamples ends the observation of a peak in which no store is interested any more.
+	unaskedSamples = 64
 	// gatherTime is how long Gather may begin further yields.
 	gatherTime = 2 * time.Millisecond
 )
 
 // process is shared by all stores and clients, as Go's scheduler is.
-var process = scheduler{turn: yieldTimed}
+var process = scheduler{latency: yieldTimed}
 
 func yieldTimed() time.Duration {
 	began := time.Now()
@@ -31,26 +31,26 @@ func yieldTimed() time.Duration {
 	return time.Since(began)
 }
 
-// Now reports whether turns are long at this moment. It may choose between two correct ways, but never decides a verdict.
+// Now reports whether the latency is long at this moment. It may choose between two correct ways, but never decides a verdict.
 func Now() bool { return process.busy() }
 
-// Yield lets other goroutines run, unless turns are long.
+// Yield lets other goroutines run, unless the latency is long.
 func Yield() { process.yield() }
 
 // Gather yields while count grows, so that callers who have just received their results can join the next batch.
-// Independent callers never stop arriving, so it waits for at most gatherTime and one turn.
+// Independent callers never stop arriving, so it waits for at most gatherTime and one yield.
 func Gather(count func() int) { process.gather(count) }
 
 // scheduler knows whether yielding is cheap.
 type scheduler struct {
-	turn  func() time.Duration      // yields, and returns how long that took
-	peak  atomic.Pointer[time.Time] // since when turns are long, or nil
-	asked atomic.Bool               // busy has been called since observe's last turn
+	latency func() time.Duration      // yields, and returns how long that took
+	peak    atomic.Pointer[time.Time] // since when the latency is long, or nil
+	asked   atomic.Bool               // busy has been called since observe's last sample
 }
 
 func (s *scheduler) busy() bool {
 	since := s.peak.Load()
-	if since == nil || time.Since(*since) < 0 { // the clock of testing/synctest is in the past, and no turn takes time there
+	if since == nil || time.Since(*since) < 0 { // the clock of testing/synctest is in the past, and no yield takes time there
 		return false
 	}
 	if !s.asked.Load() {
@@ -59,24 +59,24 @@ func (s *scheduler) busy() bool {
 	return true
 }
 
-// yield reports whether it has yielded for only a short turn.
-func (s *scheduler) yield() bool { return !s.busy() && s.measure() < longTurn }
+// yield reports whether it has yielded, and the latency was short.
+func (s *scheduler) yield() bool { return !s.busy() && s.measure() < longLatency }
 
-// measure waits for one turn, and returns it.
+// measure yields once, and returns the latency.
 func (s *scheduler) measure() time.Duration {
-	turn := s.turn()
-	if turn >= longTurn && s.peak.CompareAndSwap(nil, new(time.Now())) {
+	latency := s.latency()
+	if latency >= longLatency && s.peak.CompareAndSwap(nil, new(time.Now())) {
 		go s.observe()
 	}
-	return turn
+	return latency
 }
 
-// observe yields until the peak is over, so that no call has to wait for a turn to find that out.
+// observe yields until the peak is over, so that no call has to wait for a latency to find that out.
 func (s *scheduler) observe() {
 	defer s.peak.Store(nil)
-	for short, unasked := 0, 0; short < shortTurns && unasked < unaskedTurns; {
+	for short, unasked := 0, 0; short < shortSamples && unasked < unaskedSamples; {
 		short++
-		if s.turn() >= longTurn/2 {
+		if s.latency() >= longLatency/2 {
 			short = 0
 		}
 		unasked++

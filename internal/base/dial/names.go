@@ -33,7 +33,7 @@ type name struct {
 	ips     []net.IPAddr  // the latest answer
 	err     error         // of the latest look-up
 	running chan struct{} // closed when the look-up ends; nil if there is none
-	turn    int           // how often the addresses were handed out
+	uses    int           // how often the addresses were handed out
 }
 
 // resolve returns at least one address of host. The first one differs from call to call.
@@ -54,8 +54,8 @@ func (n *names) resolve(ctx context.Context, host, port string) ([]net.IPAddr, e
 	if len(x.ips) == 0 {
 		return nil, x.err
 	}
-	first := x.turn % len(x.ips)
-	x.turn++
+	first := x.uses % len(x.ips)
+	x.uses++
 	return slices.Concat(x.ips[first:], x.ips[:first]), nil
 }
 

@@ -63,7 +63,7 @@ func OffloadLong[T any](ctx, limit context.Context, p *Pool, slots Slots, fn fun
 		})
 	}, nil)
 	if errors.Is(err, errNoSlot) {
-		value, err = OffloadInTurn(ctx, limit, p, slots, func() (T, error) { return fn(wanted) }, nil)
+		value, err = OffloadInSlot(ctx, limit, p, slots, func() (T, error) { return fn(wanted) }, nil)
 	}
 	if errors.Is(err, errAbandoned) {
 		err = cause(ctx, limit)

@@ -16,7 +16,7 @@ func TestEndedCallStartsNothing(t *testing.T) {
 		cancel()
 		slots := make(Slots, 1)
 		for range 50 {
-			_, err := OffloadInTurn(ctx, t.Context(), nil, slots, func() (int, error) {
+			_, err := OffloadInSlot(ctx, t.Context(), nil, slots, func() (int, error) {
 				t.Error("the function has run")
 				return 0, nil
 			}, nil)

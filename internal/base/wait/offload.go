@@ -32,11 +32,11 @@ func NewPool(ctx context.Context) *Pool {
 // running. In that case, discard is called with the value if fn succeeds. discard may be nil. limit
 // must end no later than the pool's context. If p is nil, fn runs on a new goroutine. fn does not start if a context is done already.
 func Offload[T any](ctx, limit context.Context, p *Pool, fn func() (T, error), discard func(T)) (T, error) {
-	return OffloadInTurn(ctx, limit, p, nil, fn, discard)
+	return OffloadInSlot(ctx, limit, p, nil, fn, discard)
 }
 
-// OffloadInTurn is like Offload, but first waits for a slot, which stays taken while fn runs.
-func OffloadInTurn[T any](ctx, limit context.Context, p *Pool, slots Slots, fn func() (T, error), discard func(T)) (T, error) {
+// OffloadInSlot is like Offload, but first waits for a slot, which stays taken while fn runs.
+func OffloadInSlot[T any](ctx, limit context.Context, p *Pool, slots Slots, fn func() (T, error), discard func(T)) (T, error) {
 	var value, none T
 	if !slots.take(ctx, limit) {
 		return none, cause(ctx, limit)

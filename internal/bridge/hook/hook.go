@@ -16,8 +16,8 @@ type Edges struct {
 	FS disk.FS
 	// Now is the clock for log entries. Applying an entry does not involve a clock.
 	Now func() time.Time
-	// Turn replaces the measurement of how long a goroutine waits for a processor, which is always 0 in virtual time.
-	Turn func() time.Duration
+	// Latency replaces the measurement of how long a goroutine waits for a processor, which is always 0 in virtual time.
+	Latency func() time.Duration
 	// Failpoint is called before certain steps, with the name of the step. If it returns an error, the
 	// step fails.
 	Failpoint func(name string) error

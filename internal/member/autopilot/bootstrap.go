@@ -292,7 +292,7 @@ func (r *decisionRound) bootstrapAbandoned() bool {
 		}
 	}
 	alone := !r.HasData && founders <= r.Voters/2 && founders+len(nonMembers) >= r.Voters
-	return durationOf(&r.notes.abandonedSince, alone, r.Now) > r.ReplaceAfter
+	return trueFor(&r.notes.abandonedSince, alone, r.Now) > r.ReplaceAfter
 }
 
 // joinedDeadCluster reports whether this member has joined a cluster without receiving any data, and that cluster has been
@@ -302,5 +302,5 @@ func (r *decisionRound) joinedDeadCluster() bool {
 	survives := func(p PeerInfo) bool { return r.sameHistoryAs(&p) && (len(p.Members) > 0 || p.Leader.ID != "") }
 	others := r.others()
 	gone := r.NeverHadEntries && r.Restores && r.Leader == "" && len(others) > 0 && !slices.ContainsFunc(others, survives)
-	return durationOf(&r.notes.deadClusterSince, gone, r.Now) > r.ReplaceAfter
+	return trueFor(&r.notes.deadClusterSince, gone, r.Now) > r.ReplaceAfter
 }

@@ -30,14 +30,14 @@ func TestBelongs(t *testing.T) {
 		"a member's host":              {[]string{"hb:1"}, false, all, []ResolvedName{one("b")}, true},
 		"it looks up no names":         {nil, false, all, nil, true},
 	} {
-		claim := Newcomer{kv.Member{ID: "n", Addr: "n:1"}, AsksToJoin, c.names == nil, c.names, c.listed}
-		if got := claim.InSameEnvironment([]ResolvedName{c.own}, c.theirs, members); got != c.belongs {
+		newcomer := Newcomer{kv.Member{ID: "n", Addr: "n:1"}, AsksToJoin, c.names == nil, c.names, c.listed}
+		if got := newcomer.InSameEnvironment([]ResolvedName{c.own}, c.theirs, members); got != c.belongs {
 			t.Errorf("%s: got %v", name, got)
 		}
 	}
 }
 
-// TestBelongsWithAMembersID covers a claimant that has the ID of a voter, and whose name also stands for one other voter.
+// TestBelongsWithAMembersID covers a newcomer that has the ID of a voter, and whose name also stands for one other voter.
 func TestBelongsWithAMembersID(t *testing.T) {
 	members := []kv.Member{{ID: "a", Addr: "a:1"}, {ID: "b", Addr: "b:1"}, {ID: "c", Addr: "c:1"}}
 	named, gone := ResolvedName{Members: []string{"a", "b"}}, ResolvedName{Failed: true}
@@ -54,8 +54,8 @@ func TestBelongsWithAMembersID(t *testing.T) {
 		"a missed rollout, and no name server":  {AddedByLeader, gone, true},
 		"a missed rollout, and an empty answer": {AddedByLeader, ResolvedName{}, false},
 	} {
-		claim := Newcomer{Member: kv.Member{ID: "c", Addr: "n:1"}, Arrival: c.how, Names: []string{"other:1"}, SelfResolved: true}
-		if got := claim.InSameEnvironment([]ResolvedName{c.own}, []ResolvedName{{HasNewcomer: true, Members: []string{"b"}}}, members); got != c.belongs {
+		newcomer := Newcomer{Member: kv.Member{ID: "c", Addr: "n:1"}, Arrival: c.how, Names: []string{"other:1"}, SelfResolved: true}
+		if got := newcomer.InSameEnvironment([]ResolvedName{c.own}, []ResolvedName{{HasNewcomer: true, Members: []string{"b"}}}, members); got != c.belongs {
 			t.Errorf("%s: got %v", name, got)
 		}
 	}

@@ -94,7 +94,7 @@ type decisionRound struct {
 // unless the step only gathers information (Action.Asks).
 func Next(m *LocalMember, n Notes, a *Answers) (Step, Notes) {
 	r := &decisionRound{m, n, a}
-	durationOf(&r.notes.leaderlessSince, m.Leader == "", m.Now)
+	trueFor(&r.notes.leaderlessSince, m.Leader == "", m.Now)
 	if m.Leader != "" {
 		// A member with a leader skips the checks that would reset these timers.
 		r.notes.deadClusterSince, r.notes.abandonedSince = time.Time{}, time.Time{}
@@ -103,9 +103,9 @@ func Next(m *LocalMember, n Notes, a *Answers) (Step, Notes) {
 	return step, r.notes
 }
 
-// durationOf returns for how long a condition has been true without interruption. It keeps the start of that period in
+// trueFor returns for how long a condition has been true without interruption. It keeps the start of that period in
 // *began.
-func durationOf(began *time.Time, holds bool, now time.Time) time.Duration {
+func trueFor(began *time.Time, holds bool, now time.Time) time.Duration {
 	if !holds {
 		*began = time.Time{}
 		return 0
@@ -172,8 +172,8 @@ func (r *decisionRound) discoverByName() Step {
 	f := r.bootstrapView().decide()
 	r.notes.Sees = f.proposal
 	unpromised := f.agreed && f.proposal != r.Lineage
-	waited := durationOf(&r.notes.agreedSince, unpromised, r.Now)
-	if step, turns := r.restoreStep(f.voters, f.begun); turns {
+	waited := trueFor(&r.notes.agreedSince, unpromised, r.Now)
+	if step, ok := r.restoreStep(f.voters, f.begun); ok {
 		return step
 	}
 	switch {
@@ -216,7 +216,7 @@ func (r *decisionRound) discoverByList() Step {
 		(len(silent) > 0 && !mayIgnoreUnreachable(r.Archive, r.Voters, len(founders), len(silent))) {
 		founders = nil
 	}
-	if step, turns := r.restoreStep(founders, begun); turns {
+	if step, ok := r.restoreStep(founders, begun); ok {
 		return step
 	}
 	if len(missing) > 0 {
@@ -253,7 +253,7 @@ func (r *decisionRound) archiveListingDue() bool {
 // restoreStep returns a step if the member must restore from the archive, or wait for that decision, instead of
 // bootstrapping an empty cluster. Only the initial member with the lowest ID decides. founders are the initial members
 // sorted by ID, or nil if they are not ready. begun is true if the first of them has already bootstrapped the cluster.
-func (r *decisionRound) restoreStep(founders []kv.Member, begun bool) (_ Step, turns bool) {
+func (r *decisionRound) restoreStep(founders []kv.Member, begun bool) (_ Step, ok bool) {
 	switch progress := r.answers.Restore; {
 	case progress == RestoreHasData:
 		return Step{Action: FoundAlone}, true
@@ -292,7 +292,7 @@ func (r *decisionRound) rejoinStep() Step {
 // have moved. It also asks whether it is still a member (rejections.go), because raft does not notify a follower of its
 // removal.
 func (r *decisionRound) memberStep(state MemberState) Step {
-	leaderless := durationOf(&r.notes.leaderlessSince, r.Leader == "", r.Now)
+	leaderless := trueFor(&r.notes.leaderlessSince, r.Leader == "", r.Now)
 	longLeaderless := leaderless > r.timeout(timeouts.Leaderless)
 	suspected := (r.Suspected || state == Suspect) && (r.notes.lastOutcome != remainMember || r.Now.Sub(r.notes.polledAt) > r.timeout(timeouts.InquireAgain))
 	inquires := longLeaderless || suspected || r.answers.Inquiry != nil

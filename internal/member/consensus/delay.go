@@ -74,7 +74,7 @@ func (d *delays) run() {
 	period := n.cfg.ElectionTimeout / time.Duration(len(d.recent))
 	var committing, applying standstill
 	var latency commitLatency
-	peaks := peakLog{log: n.cfg.Logger, long: timeouts.LongTurn.Of(n.cfg.ElectionTimeout), lasting: timeouts.LogPeak.Of(n.cfg.ElectionTimeout)}
+	peaks := peakLog{log: n.cfg.Logger, long: timeouts.LongLatency.Of(n.cfg.ElectionTimeout), lasting: timeouts.LogPeak.Of(n.cfg.ElectionTimeout)}
 	for {
 		delay, err := n.cfg.Busy.Sample(n.cfg.Ctx, period)
 		if err != nil {
@@ -82,7 +82,7 @@ func (d *delays) run() {
 		}
 		n.retime()
 		n.log.reportStall()
-		peaks.note(n.cfg.Busy.Turn())
+		peaks.note(n.cfg.Busy.Latency())
 		latency.limit = n.patience()
 		commit, applied := n.Raft().CommitIndex(), n.cfg.State.State().Index
 		// Before the first command of a term, the commit index may be a no-op, which is never applied.

@@ -200,7 +200,7 @@ func (n *Node) roundGap() time.Duration {
 		gap /= 2 // a read travels half as far as a write
 	}
 	if n.cfg.Busy.Now() {
-		gap = max(gap, n.cfg.Busy.Turn()/4)
+		gap = max(gap, n.cfg.Busy.Latency()/4)
 	}
 	if gap < leastRoundGap || n.cfg.Alone {
 		return 0

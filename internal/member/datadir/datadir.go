@@ -373,7 +373,7 @@ func (d *Dir) checkFloor() error {
 // onlyVoter reports whether this member is the only voter. A configuration from before this directory has joined does
 // not count.
 func (d *Dir) onlyVoter() bool {
-	if _, index := d.State.Config(); max(index, 1) < d.Identity.Claim().Since {
+	if _, index := d.State.Config(); max(index, 1) < d.Identity.Recorded().Since {
 		return false
 	}
 	c, err := d.configuration()

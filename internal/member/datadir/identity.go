@@ -391,10 +391,10 @@ func (i *Identity) Settled() bool { return i.get().settled }
 // Lost reports whether this directory has lost acknowledged data and has not caught up since.
 func (i *Identity) Lost() bool { return i.get().lost }
 
-// Claim returns what this member tells others about its directory.
-func (i *Identity) Claim() store.Claim { return i.get().claim() }
+// Recorded returns what this member tells others about its directory.
+func (i *Identity) Recorded() store.Claim { return i.get().identity() }
 
-func (d record) claim() store.Claim {
+func (d record) identity() store.Claim {
 	return store.Claim{Incarnation: d.incarnation, Since: d.since, Starts: slices.Clone(d.starts)}
 }
 
@@ -461,13 +461,13 @@ func (i *Identity) Lose() error { return i.change(func(d *record) { d.lost = tru
 func (i *Identity) Settle() error { return i.change(func(d *record) { d.settled = true }) }
 
 // Announce records that other members may be about to learn of the current start. It returns the
-// claim to send them.
+// identity to send them.
 func (i *Identity) Announce() (store.Claim, error) {
 	var err error
 	if !i.get().announced {
 		err = i.change(func(d *record) { d.announced = true })
 	}
-	return i.Claim(), err
+	return i.Recorded(), err
 }
 
 // Known records that the cluster knows the current start, so that earlier ones can be forgotten.

@@ -87,5 +87,6 @@ func (l *Lessor) postponeLocked(e *entry, now time.Time) bool {
 	return true
 }
 
-// These set the time until the next attempt. The second one keeps the attempts from taking more than a little of a processor.
+// On a full disk, expiry is retried after roomPause, plus roomPausePerLease for each lease. The second part keeps the
+// attempts from taking more than a little of a processor.
 const roomPause, roomPausePerLease = time.Second, 50 * time.Microsecond

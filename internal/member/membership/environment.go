@@ -204,20 +204,20 @@ func (e *environment) finishMove(ctx context.Context, id transport.Identity, how
 
 // check returns an error unless m is of this environment. names is called only if this member's own do not resolve to it.
 func (e *environment) check(ctx context.Context, m kv.Member, how autopilot.ArrivalKind, names func(context.Context) (*peerpb.Names, error)) error {
-	ctx, cancel := context.WithTimeout(ctx, timeouts.ResolveClaim.Of(e.busy.Allow(e.timeout)))
+	ctx, cancel := context.WithTimeout(ctx, timeouts.ResolveNewcomer.Of(e.busy.Allow(e.timeout)))
 	defer cancel()
 	own := e.lookUpEach(ctx, e.join)
 	if slices.ContainsFunc(own, func(l lookup) bool { return slices.Contains(l.addrs, m.Addr) }) {
 		return nil
 	}
 	said, err := names(ctx)
-	claim, members := autopilot.Newcomer{Member: m, Arrival: how, NamesUnknown: said == nil, Names: said.GetNames(), SelfResolved: said.GetListed()}, e.cluster.Members()
-	if err == nil && claim.SkipsNameCheck(members) {
+	newcomer, members := autopilot.Newcomer{Member: m, Arrival: how, NamesUnknown: said == nil, Names: said.GetNames(), SelfResolved: said.GetListed()}, e.cluster.Members()
+	if err == nil && newcomer.SkipsNameCheck(members) {
 		return nil
 	}
 	if err == nil {
-		found := e.identify(ctx, m, members, slices.Concat(own, e.lookUpEach(ctx, claim.Names[:min(len(claim.Names), mostNames)])))
-		if claim.InSameEnvironment(found[:len(own)], found[len(own):], members) {
+		found := e.identify(ctx, m, members, slices.Concat(own, e.lookUpEach(ctx, newcomer.Names[:min(len(newcomer.Names), mostNames)])))
+		if newcomer.InSameEnvironment(found[:len(own)], found[len(own):], members) {
 			return nil
 		}
 	}
@@ -233,13 +233,13 @@ func (e *environment) check(ctx context.Context, m kv.Member, how autopilot.Arri
 }
 
 // identify finds out who runs under each name. A replica may have another address there than the one that it reports.
-func (e *environment) identify(ctx context.Context, claimant kv.Member, members []kv.Member, names []lookup) []autopilot.ResolvedName {
+func (e *environment) identify(ctx context.Context, newcomer kv.Member, members []kv.Member, names []lookup) []autopilot.ResolvedName {
 	at := map[string]kv.Member{}
 	for _, m := range members {
 		m.Addr = e.cluster.addrOf(m)
 		at[m.Addr] = m
 	}
-	at[claimant.Addr] = claimant
+	at[newcomer.Addr] = newcomer
 	var unknown []string
 	for _, l := range names {
 		unknown = append(unknown, slices.DeleteFunc(slices.Clone(l.addrs), func(addr string) bool { return at[addr].ID != "" })...)
@@ -257,7 +257,7 @@ func (e *environment) identify(ctx context.Context, claimant kv.Member, members 
 		out[i].Failed = l.err != nil
 		for _, addr := range l.addrs {
 			switch m, r := at[addr], &out[i]; {
-			case m == claimant:
+			case m == newcomer:
 				r.HasNewcomer = true
 			case m.ID == "":
 				r.HasUnknown = true

@@ -139,9 +139,9 @@ func (g *Group) addrOf(m kv.Member) string {
 // introduce makes the transport send the member's present identity.
 func (g *Group) introduce() {
 	g.cfg.Peers.UpdateIdentity(func(id *transport.Identity) {
-		own, claim := g.cfg.Dir.Identity, g.cfg.Dir.Identity.Claim()
+		own, recorded := g.cfg.Dir.Identity, g.cfg.Dir.Identity.Recorded()
 		id.Cluster, id.Lineage = own.Cluster(), g.Lineage()
-		id.Incarnation, id.Since, id.Starts = claim.Incarnation, claim.Since, Starts(claim.Starts)
+		id.Incarnation, id.Since, id.Starts = recorded.Incarnation, recorded.Since, Starts(recorded.Starts)
 		if g.standing.get().Out != nil {
 			id.Addr = "" // the others must not take it for the address of the ID's holder
 		} else if g.cfg.Addr != "" {

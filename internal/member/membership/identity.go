@@ -38,14 +38,14 @@ func (g *Group) CheckPeer(id transport.Identity) error {
 	if id.From == g.cfg.ID {
 		return fmt.Errorf("%w: two processes are using the ID %s", kv.ErrStaleIdentity, id.From)
 	}
-	claim := store.Claim{Incarnation: id.Incarnation, Since: id.Since, Starts: make([]command.Start, len(id.Starts))}
+	recorded := store.Claim{Incarnation: id.Incarnation, Since: id.Since, Starts: make([]command.Start, len(id.Starts))}
 	for i, s := range id.Starts {
-		claim.Starts[i] = command.Start(s)
+		recorded.Starts[i] = command.Start(s)
 	}
-	if err := g.cfg.Dir.State.Judge(id.From, claim); err != nil {
+	if err := g.cfg.Dir.State.Judge(id.From, recorded); err != nil {
 		return err
 	}
-	if how, isNew := g.arrival(id.From, claim); isNew {
+	if how, isNew := g.arrival(id.From, recorded); isNew {
 		if err := g.environment.checkMove(id, how); err != nil {
 			return err
 		}
@@ -130,7 +130,7 @@ func (g *Group) works() bool {
 // join again. Otherwise it stops.
 func (g *Group) expel(incarnation [16]byte, why error) {
 	switch id := g.cfg.Dir.Identity; {
-	case incarnation != id.Claim().Incarnation || g.standing.get().Out != nil: // old news
+	case incarnation != id.Recorded().Incarnation || g.standing.get().Out != nil: // old news
 	case g.cfg.Voters == 0 || (g.Lineage() == [16]byte{} && !g.blank()):
 		g.refuse(why)
 	default:

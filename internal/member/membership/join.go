@@ -51,7 +51,7 @@ func (s *discovery) join(addrs []string, unclear error) {
 		g.waitFor(nil) // from here on, notJoined logs what fails
 		g.standing.change(func(st *autopilot.Standing) { st.Waits = errNotAdmitted })
 	}
-	req, waits := g.joinRequest(g.cfg.Dir.Identity.Claim().Incarnation), g.cfg.Wait || g.cfg.Voters > 0
+	req, waits := g.joinRequest(g.cfg.Dir.Identity.Recorded().Incarnation), g.cfg.Wait || g.cfg.Voters > 0
 	var failed error
 	for _, addr := range addrs {
 		if addr == g.Addr() {
@@ -187,7 +187,7 @@ func (s *discovery) returnRequest() (*peerpb.JoinRequest, error) {
 	if lineage == [16]byte{} {
 		return req, nil // like an empty directory
 	}
-	req.Return = &peerpb.Return{Lineage: lineage[:], Since: g.cfg.Dir.Identity.Claim().Since}
+	req.Return = &peerpb.Return{Lineage: lineage[:], Since: g.cfg.Dir.Identity.Recorded().Since}
 	landmark, err := g.cfg.Dir.State.Landmark()
 	if grade, _ := g.cfg.Dir.Grade(); !grade.MayApply() || (err != nil && !grade.MaySend()) {
 		return req, nil // the repair keeps a damaged state if that may be needed

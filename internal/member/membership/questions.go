@@ -177,9 +177,9 @@ func (s *discovery) met(addr string, x greeting) {
 // inquire asks members whether this one still belongs to the cluster.
 func (s *discovery) inquire(peers []autopilot.PeerInfo) {
 	g, q := s.g, new(autopilot.RejectionPoll)
-	claim := g.cfg.Dir.Identity.Claim()
-	s.answers.Inquiry, s.asked = q, claim.Incarnation
-	for _, x := range wait.All(peers, func(p autopilot.PeerInfo) autopilot.PeerRejection { return s.refusalOf(&p, claim.Since) }) {
+	recorded := g.cfg.Dir.Identity.Recorded()
+	s.answers.Inquiry, s.asked = q, recorded.Incarnation
+	for _, x := range wait.All(peers, func(p autopilot.PeerInfo) autopilot.PeerRejection { return s.refusalOf(&p, recorded.Since) }) {
 		if x.Err != nil && !slices.ContainsFunc(q.Rejections, func(y autopilot.PeerRejection) bool { return y.By == x.By }) {
 			q.Rejections = append(q.Rejections, x)
 		}

@@ -72,7 +72,7 @@ func openingError(id string, res *command.BatchResult) error {
 // Directories returns the IDs of the members' directories, this member's first. It returns nil until the cluster has
 // recorded this one, and those of a majority of the voters.
 func (g *Group) Directories() [][16]byte {
-	return directories(g.cfg.ID, g.cfg.Dir.Identity.Claim().Incarnation, datadir.Members(g.cfg.Node.Configuration()), func(id string) [16]byte {
+	return directories(g.cfg.ID, g.cfg.Dir.Identity.Recorded().Incarnation, datadir.Members(g.cfg.Node.Configuration()), func(id string) [16]byte {
 		m, _ := g.cfg.Dir.State.Member(id)
 		return m.Incarnation
 	})

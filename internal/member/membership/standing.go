@@ -84,7 +84,7 @@ func (g *Group) noteRegistered() {
 			return false
 		}
 		m, ok := g.cfg.Dir.State.Member(g.cfg.ID)
-		return ok && m.Incarnation == id.Claim().Incarnation && m.Start == id.Present
+		return ok && m.Incarnation == id.Recorded().Incarnation && m.Start == id.Present
 	}
 	if !registered(g.standing.get()) { // the usual case takes no lock
 		return
@@ -136,9 +136,9 @@ func (g *Group) flushMembers() {
 // self returns all that this member knows of itself.
 func (g *Group) self() *autopilot.LocalMember {
 	id := g.cfg.Dir.Identity
-	claim, token := id.Claim(), id.Token()
+	recorded, token := id.Recorded(), id.Token()
 	m := &autopilot.LocalMember{Settings: g.settings, Standing: *g.standing.get(), NodeFacts: autopilot.NodeFacts{Now: time.Now(), Token: token[:],
-		ProcessID: processOf(claim.Incarnation, Starts(claim.Starts)), Cluster: g.Cluster(), Lineage: g.Lineage(), HasData: g.Running(), AtMostFirstEntry: g.blank(), NeverHadEntries: g.newestIndex() == 0 && !id.HasLost(),
+		ProcessID: processOf(recorded.Incarnation, Starts(recorded.Starts)), Cluster: g.Cluster(), Lineage: g.Lineage(), HasData: g.Running(), AtMostFirstEntry: g.blank(), NeverHadEntries: g.newestIndex() == 0 && !id.HasLost(),
 		Members: datadir.Members(g.cfg.Node.Configuration())}}
 	if m.Search == autopilot.ByList && m.Cluster == [16]byte{} {
 		m.ListClusterID = id.Foundable()

@@ -158,7 +158,7 @@ func (m *members) askAll(ctx context.Context, table kv.Membership) []confirmatio
 func (m *members) confirm(ctx context.Context, x kv.Member) confirmation {
 	g, c := m.g, confirmation{id: x.ID}
 	if x.ID == g.cfg.ID {
-		c.release, c.founder, c.founding = g.cfg.Release, g.cfg.Dir.Identity.Claim().Since == 1, g.Founding()
+		c.release, c.founder, c.founding = g.cfg.Release, g.cfg.Dir.Identity.Recorded().Since == 1, g.Founding()
 		return c
 	}
 	if addr, ok := g.Resolve(x.ID); ok {
@@ -180,7 +180,7 @@ func (m *members) confirm(ctx context.Context, x kv.Member) confirmation {
 // upgradeByItself raises a new cluster, and any cluster with Config.AutoUpgrade. It runs until the
 // cluster has this member's newest format.
 func (g *Group) upgradeByItself() {
-	mayFound := func() bool { return g.cfg.Wait && g.cfg.Dir.Identity.Claim().Since == 0 }
+	mayFound := func() bool { return g.cfg.Wait && g.cfg.Dir.Identity.Recorded().Since == 0 }
 	for g.Format() < newest(g.cfg.Release) && (g.cfg.AutoUpgrade || mayFound() || g.Founding()) && g.cfg.Ctx.Err() == nil {
 		leadership := g.cfg.Node.Leadership()
 		if g.anyPeer(func(p tracker.Peer) bool { return p.Release.Format == command.Format1 }) {

@@ -12,7 +12,7 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file claims disk space for operations.
+// This file reserves disk space for operations.
 
 var errNoRoomToWrite = fmt.Errorf("%w: the disk has too little room for a write of this size", kv.ErrQuota)
 
@@ -25,21 +25,21 @@ type Request struct {
 	Err error // why it is refused
 
 	need    need
-	refused error // by the latest call of claimAll
+	refused error // by the latest call of reserveAll
 }
 
-// Admit sets Err in each request for which the quota or the disk has no room, and claims the space for the others. It
-// skips requests that have an Err already. It may wait for operations in progress, and has no claim while it waits.
-func (q *Quota) Admit(ctx context.Context, batch []Request) Claim {
+// Admit sets Err in each request for which the quota or the disk has no room, and reserves the space for the others. It
+// skips requests that have an Err already. It may wait for operations in progress, and has no reservation while it waits.
+func (q *Quota) Admit(ctx context.Context, batch []Request) Reservation {
 	q.refuseGrowth(batch)
 	if !q.budget.tight.Load() {
-		return Claim{}
+		return Reservation{}
 	}
 	limit := q.cfg.Limit(ctx)
 	for r := range pending(batch) {
 		r.need, r.Err = q.cost(ctx, limit, r.Op)
 	}
-	claim, err := q.awaitRoom(ctx, limit, batch)
+	reservation, err := q.awaitRoom(ctx, limit, batch)
 	for r := range pending(batch) {
 		if r.need.bytes > 0 {
 			r.Err = cmp.Or(err, r.refused)
@@ -48,7 +48,7 @@ func (q *Quota) Admit(ctx context.Context, batch []Request) Claim {
 			r.Err = cmp.Or(q.Refusal(), r.Err)
 		}
 	}
-	return claim
+	return reservation
 }
 
 // pending yields the requests that have no Err.
@@ -69,19 +69,19 @@ func (q *Quota) refuseGrowth(batch []Request) {
 }
 
 // awaitRoom waits until each request either fits or is refused.
-func (q *Quota) awaitRoom(ctx, limit context.Context, batch []Request) (Claim, error) {
+func (q *Quota) awaitRoom(ctx, limit context.Context, batch []Request) (Reservation, error) {
 	for began := time.Now(); ; {
-		claim, retry := q.budget.claimAll(batch, began, q.follows)
+		reservation, retry := q.budget.reserveAll(batch, began, q.follows)
 		if retry == nil {
-			return claim, nil
+			return reservation, nil
 		}
 		q.refresh()
 		select {
 		case <-retry:
 		case <-ctx.Done():
-			return Claim{}, kv.Ended(ctx)
+			return Reservation{}, kv.Ended(ctx)
 		case <-limit.Done():
-			return Claim{}, context.Cause(limit)
+			return Reservation{}, context.Cause(limit)
 		}
 		q.refuseGrowth(batch)
 	}
@@ -100,8 +100,8 @@ func (q *Quota) refresh() {
 	}
 }
 
-// Release ends a claim.
-func (q *Quota) Release(c Claim) {
+// Release ends a reservation.
+func (q *Quota) Release(c Reservation) {
 	if c.bytes > 0 {
 		q.budget.release(c, q.cfg.Dir.State.State().Revision)
 		q.refresh()
@@ -113,9 +113,9 @@ func (q *Quota) MayExpire(keys, keyBytes uint64) bool {
 	if !q.budget.tight.Load() {
 		return true
 	}
-	var c Claim
+	var c Reservation
 	q.budget.mu.Lock()
-	ok, retry := q.budget.claimLocked(&c, deletionOf(int64((keys+1)*rowBytes+keyCopies*keyBytes)))
+	ok, retry := q.budget.reserveLocked(&c, deletionOf(int64((keys+1)*rowBytes+keyCopies*keyBytes)))
 	q.budget.mu.Unlock()
 	q.budget.release(c, q.cfg.Dir.State.State().Revision+1)
 	if retry != nil {

@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-func claimBatch(b *budget, needs ...need) (_ []Request, _ Claim, waits bool) {
+func claimBatch(b *budget, needs ...need) (_ []Request, _ Reservation, waits bool) {
 	var batch []Request
 	for _, n := range needs {
 		batch = append(batch, Request{need: n})
 	}
-	c, retry := b.claimAll(batch, time.Now(), func() bool { return false })
+	c, retry := b.reserveAll(batch, time.Now(), func() bool { return false })
 	return batch, c, retry != nil
 }
 
@@ -20,7 +20,7 @@ func TestWaitingBatchHasNoClaim(t *testing.T) {
 	_, first, _ := claimBatch(&b, deletionOf(3*mib))
 	both := []need{deletionOf(2 * mib), deletionOf(4 * mib)}
 	_, c, waits := claimBatch(&b, both...)
-	if !waits || c.bytes != 0 || b.claimed != 3*mib || b.limit.recent[0] != 3*mib || b.deep != 0 {
+	if !waits || c.bytes != 0 || b.reserved != 3*mib || b.limit.recent[0] != 3*mib || b.deep != 0 {
 		t.Fatalf("the batch waits: %v, with %+v of %+v", waits, c, &b)
 	}
 	b.release(first, 1)

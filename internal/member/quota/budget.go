@@ -12,8 +12,8 @@ import (
 
 // This file has the rule that says whether the disk has room for an operation.
 
-// A Claim is disk space that is set aside for operations in progress.
-type Claim struct {
+// A Reservation is disk space that is set aside for operations in progress.
+type Reservation struct {
 	bytes   int64
 	deleted int64     // the part of bytes that is for deletions
 	deep    bool      // a deletion uses more than the first quarter of the reserve
@@ -27,19 +27,19 @@ type need struct {
 	grows   bool  // the operation does not only delete
 }
 
-// budget compares claims with the latest measurement of the disk. That measurement does not show the operations that were in
+// budget compares reservations with the latest measurement of the disk. That measurement does not show the operations that were in
 // progress, or that came later, and a fast writer could fill a small disk before the next one.
 type budget struct {
-	tight atomic.Bool // otherwise, nothing needs a claim
+	tight atomic.Bool // otherwise, nothing needs a reservation
 
-	mu      sync.Mutex // protects the fields below
-	disk    datadir.Supply
-	peers   int64 // how many other members may be accepting as much as this one
-	claimed int64 // these three count bytes since Open
-	// released is the part of claimed whose operations have ended, and seen the part of that which disk shows.
+	mu       sync.Mutex // protects the fields below
+	disk     datadir.Supply
+	peers    int64 // how many other members may be accepting as much as this one
+	reserved int64 // these three count bytes since Open
+	// released is the part of reserved whose operations have ended, and seen the part of that which disk shows.
 	released, seen int64
 	changed        chan struct{} // closed by the next measurement; nil if no caller waits
-	// deep is what deletions have claimed beyond the first quarter of the reserve. It comes back once the history has
+	// deep is what deletions have taken beyond the first quarter of the reserve. It comes back once the history has
 	// been compacted up to deepUntil.
 	deep      int64
 	deepUntil kv.Revision
@@ -71,34 +71,34 @@ func (b *budget) measured(disk datadir.Supply, released int64, peers int) {
 	}
 }
 
-// claimAll claims the needs of a batch that has waited since began, and marks the requests that have no room. If one of them
-// has to wait, it claims nothing and returns what to wait for. Batches that kept a part could wait for each other for ever.
-func (b *budget) claimAll(batch []Request, began time.Time, follows func() bool) (_ Claim, retry <-chan struct{}) {
+// reserveAll reserves the needs of a batch that has waited since began, and marks the requests that have no room. If one of them
+// has to wait, it reserves nothing and returns what to wait for. Batches that kept a part could wait for each other for ever.
+func (b *budget) reserveAll(batch []Request, began time.Time, follows func() bool) (_ Reservation, retry <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	c := Claim{waits: began}
+	c := Reservation{waits: began}
 	deep := b.deep
 	for r := range pending(batch) {
 		retry, r.refused = b.tryLocked(&c, r.need, follows)
 		if retry != nil {
-			b.claimed -= c.bytes
+			b.reserved -= c.bytes
 			b.limit.recent[0] -= c.deleted
 			b.deep = deep
-			return Claim{}, retry
+			return Reservation{}, retry
 		}
 	}
 	return c, nil
 }
 
 // tryLocked adds n to c, refuses it, or returns what to wait for.
-func (b *budget) tryLocked(c *Claim, n need, follows func() bool) (retry <-chan struct{}, err error) {
+func (b *budget) tryLocked(c *Reservation, n need, follows func() bool) (retry <-chan struct{}, err error) {
 	if n.bytes == 0 {
 		return nil, nil
 	}
 	if b.peersRefuseLocked(c, n, time.Now()) {
 		return nil, errNoRoomToDelete
 	}
-	switch ok, retry := b.claimLocked(c, n); {
+	switch ok, retry := b.reserveLocked(c, n); {
 	case ok || retry != nil:
 		return retry, nil
 	case !n.grows:
@@ -106,14 +106,14 @@ func (b *budget) tryLocked(c *Claim, n need, follows func() bool) (retry <-chan 
 	case !follows():
 		return nil, errNoRoomToWrite
 	}
-	_, retry = b.claimBeyondLocked(c, n) // the leader and a majority may have room
+	_, retry = b.reserveBeyondLocked(c, n) // the leader and a majority may have room
 	return retry, nil
 }
 
-// claimLocked adds n to c if it fits. If it does not, but might after the next measurement, it returns a channel that is
+// reserveLocked adds n to c if it fits. If it does not, but might after the next measurement, it returns a channel that is
 // closed then.
-func (b *budget) claimLocked(c *Claim, n need) (ok bool, retry <-chan struct{}) {
-	fits, deep := b.fits(b.disk.Free-c.bytes-(1+b.peers)*(b.claimed-b.seen-c.bytes), n.bytes, !n.grows)
+func (b *budget) reserveLocked(c *Reservation, n need) (ok bool, retry <-chan struct{}) {
+	fits, deep := b.fits(b.disk.Free-c.bytes-(1+b.peers)*(b.reserved-b.seen-c.bytes), n.bytes, !n.grows)
 	onPeers, onPeersLater := b.limit.fits(c, n)
 	if fits && onPeers {
 		b.addLocked(c, n)
@@ -128,18 +128,18 @@ func (b *budget) claimLocked(c *Claim, n need) (ok bool, retry <-chan struct{}) 
 	return false, b.nextMeasurementLocked()
 }
 
-// claimBeyondLocked is like claimLocked, for a write that only the leader may refuse. It limits how much is in progress until the leader's
+// reserveBeyondLocked is like reserveLocked, for a write that only the leader may refuse. It limits how much is in progress until the leader's
 // answer is known.
-func (b *budget) claimBeyondLocked(c *Claim, n need) (ok bool, retry <-chan struct{}) {
-	if onPeers, _ := b.limit.fits(c, n); !onPeers || b.claimed-b.released-c.bytes > margin.Step(b.disk.Total) {
+func (b *budget) reserveBeyondLocked(c *Reservation, n need) (ok bool, retry <-chan struct{}) {
+	if onPeers, _ := b.limit.fits(c, n); !onPeers || b.reserved-b.released-c.bytes > margin.Step(b.disk.Total) {
 		return false, b.nextMeasurementLocked()
 	}
 	b.addLocked(c, n)
 	return true, nil
 }
 
-func (b *budget) addLocked(c *Claim, n need) {
-	b.claimed, c.bytes = b.claimed+n.bytes, c.bytes+n.bytes
+func (b *budget) addLocked(c *Reservation, n need) {
+	b.reserved, c.bytes = b.reserved+n.bytes, c.bytes+n.bytes
 	b.limit.recent[0], c.deleted = b.limit.recent[0]+n.deleted, c.deleted+n.deleted
 }
 
@@ -172,8 +172,8 @@ func (b *budget) fits(free, bytes int64, deletes bool) (fits, deep bool) {
 	return false, false
 }
 
-// release ends a claim. The state has reached revision by then.
-func (b *budget) release(c Claim, revision kv.Revision) {
+// release ends a reservation. The state has reached revision by then.
+func (b *budget) release(c Reservation, revision kv.Revision) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.released += c.bytes

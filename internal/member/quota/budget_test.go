@@ -21,7 +21,7 @@ func TestWhatFits(t *testing.T) {
 		{3, 1, true, true}, {2, 1, true, false}} {
 		var b budget
 		measure(&b, c.free)
-		if ok, retry := b.claimLocked(new(Claim), needOf(c.bytes*mib, c.deletes)); ok != c.want || retry != nil {
+		if ok, retry := b.reserveLocked(new(Reservation), needOf(c.bytes*mib, c.deletes)); ok != c.want || retry != nil {
 			t.Errorf("%+v: %v, retry: %v", c, ok, retry != nil)
 		}
 	}
@@ -30,17 +30,17 @@ func TestWhatFits(t *testing.T) {
 // TestClaimCountsUntilMeasured checks that a write is neither missed nor refused because of an estimate.
 func TestClaimCountsUntilMeasured(t *testing.T) {
 	var b budget
-	var first Claim
+	var first Reservation
 	measure(&b, 18)
-	b.claimLocked(&first, needOf(3*mib, false))
+	b.reserveLocked(&first, needOf(3*mib, false))
 	for _, step := range []func(){func() {}, func() { measure(&b, 18) }, func() { b.release(first, 2) }} {
 		step()
-		if ok, retry := b.claimLocked(new(Claim), needOf(mib, false)); ok || retry == nil {
+		if ok, retry := b.reserveLocked(new(Reservation), needOf(mib, false)); ok || retry == nil {
 			t.Fatalf("the second write does not wait: %v", ok)
 		}
 	}
 	measure(&b, 17)
-	if ok, _ := b.claimLocked(new(Claim), needOf(mib, false)); !ok {
+	if ok, _ := b.reserveLocked(new(Reservation), needOf(mib, false)); !ok {
 		t.Error("the second write is refused")
 	}
 }
@@ -48,9 +48,9 @@ func TestClaimCountsUntilMeasured(t *testing.T) {
 func TestDeletionsWaitForCompaction(t *testing.T) {
 	var b budget
 	deletes := func(free int64) bool {
-		var c Claim
+		var c Reservation
 		measure(&b, free)
-		ok, _ := b.claimLocked(&c, needOf(2*mib, true))
+		ok, _ := b.reserveLocked(&c, needOf(2*mib, true))
 		b.release(c, 7)
 		return ok
 	}

@@ -159,7 +159,7 @@ type peerLimit struct {
 
 // fits reports whether the deletions of n fit now, and whether they will once the reports show the recent ones. No report
 // shows those of c, which have not been sent.
-func (l *peerLimit) fits(c *Claim, n need) (now, later bool) {
+func (l *peerLimit) fits(c *Reservation, n need) (now, later bool) {
 	if !l.active.Load() || n.deleted == 0 {
 		return true, true
 	}
@@ -169,7 +169,7 @@ func (l *peerLimit) fits(c *Claim, n need) (now, later bool) {
 
 // peersRefuseLocked reports whether the other members have no room for the deletions of n. Once c has waited for long, they must fit
 // at once, because smaller ones could overtake them for ever.
-func (b *budget) peersRefuseLocked(c *Claim, n need, at time.Time) bool {
+func (b *budget) peersRefuseLocked(c *Reservation, n need, at time.Time) bool {
 	now, later := b.limit.fits(c, n)
 	return !later || (!now && !c.waits.IsZero() && at.Sub(c.waits) >= wordLasts)
 }

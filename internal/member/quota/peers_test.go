@@ -64,7 +64,7 @@ func TestPeersLimitDiskOfUnknownSize(t *testing.T) {
 	var b budget
 	b.hearPeers(5*mib, time.Now())
 	for _, deletes := range []bool{false, true} {
-		if ok, _ := b.claimLocked(new(Claim), needOf(mib, deletes)); !ok {
+		if ok, _ := b.reserveLocked(new(Reservation), needOf(mib, deletes)); !ok {
 			t.Errorf("refused; deletes: %v", deletes)
 		}
 	}
@@ -78,9 +78,9 @@ func TestDeletionsRespectFullestMember(t *testing.T) {
 	now := time.Now()
 	want := func(bytes int64, deletes, fits, waits bool) {
 		t.Helper()
-		var c Claim
+		var c Reservation
 		measure(&b, 60)
-		if ok, retry := b.claimLocked(&c, needOf(bytes*mib, deletes)); ok != fits || (retry != nil) != waits {
+		if ok, retry := b.reserveLocked(&c, needOf(bytes*mib, deletes)); ok != fits || (retry != nil) != waits {
 			t.Fatalf("%d MiB fit: %v, wait: %v", bytes, ok, retry != nil)
 		}
 		b.release(c, 1)
@@ -115,20 +115,20 @@ func TestPeersLimitEveryDeletion(t *testing.T) {
 	}
 	pass()
 	mixed := need{bytes: 7 * mib, deleted: 6 * mib, grows: true}
-	fits, _ := b.claimLocked(new(Claim), mixed)
-	if beyond, _ := b.claimBeyondLocked(new(Claim), mixed); fits || beyond || !b.peersRefuseLocked(new(Claim), mixed, now) {
+	fits, _ := b.reserveLocked(new(Reservation), mixed)
+	if beyond, _ := b.reserveBeyondLocked(new(Reservation), mixed); fits || beyond || !b.peersRefuseLocked(new(Reservation), mixed, now) {
 		t.Error("a deletion passes together with a write")
 	}
 
-	var batch Claim
-	if ok, _ := b.claimLocked(&batch, deletionOf(4*mib)); !ok {
+	var batch Reservation
+	if ok, _ := b.reserveLocked(&batch, deletionOf(4*mib)); !ok {
 		t.Fatal("the first deletion of a batch is refused")
 	}
-	if other := deletionOf(4 * mib); b.peersRefuseLocked(new(Claim), other, now) || !b.peersRefuseLocked(&Claim{waits: now}, other, now.Add(wordLasts)) {
+	if other := deletionOf(4 * mib); b.peersRefuseLocked(new(Reservation), other, now) || !b.peersRefuseLocked(&Reservation{waits: now}, other, now.Add(wordLasts)) {
 		t.Error("another deletion should wait, but not for ever")
 	}
 	pass()
-	if ok, retry := b.claimLocked(&batch, deletionOf(4*mib)); ok || retry != nil {
+	if ok, retry := b.reserveLocked(&batch, deletionOf(4*mib)); ok || retry != nil {
 		t.Errorf("a batch that has not been sent grows beyond the room: %v, waits: %v", ok, retry != nil)
 	}
 }

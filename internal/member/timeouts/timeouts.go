@@ -22,29 +22,29 @@ const (
 	PollLeader  Multiple = 1.0 / 2   // raft may drop the notice of a new leader
 )
 
-// A busy application. Package busy explains turns.
+// A busy application. Package busy explains the scheduling latency.
 const (
 	MostAllowance Multiple = 6        // added to a wait for a peer; with Stuck, still less than the default RequestTimeout
-	TurnMemory    Multiple = 4        // answers and reports from the end of a peak arrive after it
-	LongTurn      Multiple = 1.0 / 16 // worth a warning: calls take several times as long
-	LogPeak       Multiple = 5        // more than TurnMemory, so that one long turn is not logged
+	LatencyMemory Multiple = 4        // answers and reports from the end of a peak arrive after it
+	LongLatency   Multiple = 1.0 / 16 // worth a warning: calls take several times as long
+	LogPeak       Multiple = 5        // more than LatencyMemory, so that one long wait is not logged
 )
 
 // Finding a place in the cluster.
 const (
-	GreetAfter   Multiple = 1  // without a leader: the others may have moved
-	InquireAgain Multiple = 1  // after an inquiry without a result, so that a wrong peer causes little traffic
-	Leaderless   Multiple = 3  // longer than an election, so the member may have been removed
-	JoinRequest  Multiple = 4  // the leader commits several entries, but the next address may answer sooner
-	JoinAgain    Multiple = 2  // after a refusal that only an operator ends; each attempt costs an entry
-	KeepPromise  Multiple = 10 // the founders of that promise may still be writing the first entry
-	ScanList     Multiple = 2  // a greeting of listed members that have not joined, while an operator is likely to wait for them
-	ScanName     Multiple = 10 // a look-up and a greeting of strangers, only to find a second founding
-	ForgetRival  Multiple = 5  // LongElection: another cluster in the list that has had no leader for this long has lost its quorum
-	TwinProof    Multiple = 2  // the last answers of a process may arrive after its crash
-	ResolveClaim Multiple = 2  // two look-ups and greetings; less than JoinRequest
-	BeListed     Multiple = 30 // by default 30 s, for which name servers often keep an answer that lacks a new replica
-	Raise        Multiple = 2  // one request to each member, and a commit; less than Stuck, because /readyz waits for it
+	GreetAfter      Multiple = 1  // without a leader: the others may have moved
+	InquireAgain    Multiple = 1  // after an inquiry without a result, so that a wrong peer causes little traffic
+	Leaderless      Multiple = 3  // longer than an election, so the member may have been removed
+	JoinRequest     Multiple = 4  // the leader commits several entries, but the next address may answer sooner
+	JoinAgain       Multiple = 2  // after a refusal that only an operator ends; each attempt costs an entry
+	KeepPromise     Multiple = 10 // the founders of that promise may still be writing the first entry
+	ScanList        Multiple = 2  // a greeting of listed members that have not joined, while an operator is likely to wait for them
+	ScanName        Multiple = 10 // a look-up and a greeting of strangers, only to find a second founding
+	ForgetRival     Multiple = 5  // LongElection: another cluster in the list that has had no leader for this long has lost its quorum
+	TwinProof       Multiple = 2  // the last answers of a process may arrive after its crash
+	ResolveNewcomer Multiple = 2  // two look-ups and greetings; less than JoinRequest
+	BeListed        Multiple = 30 // by default 30 s, for which name servers often keep an answer that lacks a new replica
+	Raise           Multiple = 2  // one request to each member, and a commit; less than Stuck, because /readyz waits for it
 )
 
 // Votes.

@@ -12,7 +12,7 @@ import (
 // This file bounds the memory of the watchers that are behind. None of them waits for room. A new page takes it from the
 // pages that have been left alone for longest, whose watchers read those changes again when they need them.
 
-// mostReads is how many watchers read the history at a time. A watcher has its turn only while it reads, and never while
+// mostReads is how many watchers read the history at a time. A watcher holds its slot only while it reads, and never while
 // it delivers.
 const mostReads = 16
 
@@ -35,7 +35,7 @@ type page struct {
 // backlog holds the changes that watchers have read but not yet begun to deliver.
 type backlog struct {
 	limit int64
-	turns chan struct{} // semaphore; see mostReads
+	slots chan struct{} // semaphore; see mostReads
 	loans loans
 
 	mu    sync.Mutex // protects the fields below
@@ -49,11 +49,11 @@ func (w *Watcher) read(ctx, stop context.Context) (*page, error) {
 	q := hub.limits.query(w.pos, w.o.want)
 	q.Keys, q.MaxBytes = w.o.Range, w.window
 	lends := w.o.Shared
-	var turns wait.Slots
+	var slots wait.Slots
 	if w.pos < hub.src.State().Revision { // a watcher with nothing to read does not queue up
-		turns = b.turns
+		slots = b.slots
 	}
-	return wait.OffloadInTurn(ctx, stop, nil, turns, func() (*page, error) {
+	return wait.OffloadInSlot(ctx, stop, nil, slots, func() (*page, error) {
 		read, err := hub.src.Changes(q)
 		if err != nil {
 			return nil, err

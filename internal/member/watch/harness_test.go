@@ -108,7 +108,7 @@ func (w *world) nobodyLeft() {
 		defer b.mu.Unlock()
 		b.loans.mu.Lock()
 		defer b.loans.mu.Unlock()
-		return b.bytes == 0 && b.pages.Len()+len(b.turns)+len(b.loans.of) == 0
+		return b.bytes == 0 && b.pages.Len()+len(b.slots)+len(b.loans.of) == 0
 	})
 }
 

@@ -48,8 +48,8 @@ type Group interface {
 // A Quota refuses operations for which there is no room. *quota.Quota implements it.
 type Quota interface {
 	// Admit refuses requests, and sets space aside for the others. Release must follow, once the outcome is known.
-	Admit(ctx context.Context, batch []quota.Request) quota.Claim
-	Release(quota.Claim)
+	Admit(ctx context.Context, batch []quota.Request) quota.Reservation
+	Release(quota.Reservation)
 }
 
 // Counts count operations since the store was opened.
@@ -86,7 +86,7 @@ func (w *Writer) accepts(ctx context.Context, n int) error {
 }
 
 // check returns an error if op must not reach the log. tooLow remembers that the format is too low, so that the
-// operations of one batch wait for it only once. It comes before the quota, so that no claim is held during that wait.
+// operations of one batch wait for it only once. It comes before the quota, so that no reservation is held during that wait.
 func (w *Writer) check(ctx context.Context, op *command.Op, tooLow *error) error {
 	if !opkind.OfCommand(op.Kind).Known() {
 		return fmt.Errorf("%w: unknown operation %v", kv.ErrInvalidArgument, op.Kind)
@@ -107,8 +107,8 @@ func (w *Writer) Do(ctx context.Context, name string, op *command.Op) (command.O
 		return command.OpResult{}, w.cfg.Calls.Wrap(name, kv.OutcomeNotDone, err)
 	}
 	alone := []quota.Request{{Op: op, Err: w.check(ctx, op, new(error))}}
-	claim := w.cfg.Quota.Admit(ctx, alone)
-	defer w.cfg.Quota.Release(claim)
+	reservation := w.cfg.Quota.Admit(ctx, alone)
+	defer w.cfg.Quota.Release(reservation)
 	if err := alone[0].Err; err != nil {
 		w.Counts.Failed.Add(1)
 		return command.OpResult{}, w.cfg.Calls.Failed(ctx, name, kv.OutcomeNotDone, err)

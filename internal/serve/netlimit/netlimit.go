@@ -64,7 +64,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &conn{Conn: raw, owner: l, turn: make(chan struct{}, 1)}
+	c := &conn{Conn: raw, owner: l, slot: make(chan struct{}, 1)}
 	c.heard.Store(l.now())
 	c.register()
 	l.mu.Lock()
@@ -126,7 +126,7 @@ type conn struct {
 	unread  backlog       // responses that have not been written yet
 	moved   atomic.Int64  // when the client last read part of them
 	framing atomic.Int64  // upper bound for all that has been written besides the responses
-	turn    chan struct{} // held by the oldest response that waits for room
+	slot    chan struct{} // held by the oldest response that waits for room
 }
 
 // quieter returns the connection that has been silent for longer. other may be nil.

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// This file limits incomplete requests. A gRPC client sends its concurrent requests in turns, a frame at a time, so
+// This file limits incomplete requests. A gRPC client interleaves its concurrent requests, a frame at a time, so
 // none of them is complete until nearly all are. To stop reading from every connection would therefore free
 // nothing. Instead, the connection with the most goes on, and the others wait for it.
 //
@@ -15,15 +15,15 @@ import (
 // without saying so. So the others wait only for longestPause at a time.
 
 const (
-	// maxUnfinished is the total size of a listener's incomplete requests above which connections take turns.
+	// maxUnfinished is the total size of a listener's incomplete requests above which connections are throttled: read one at a time.
 	maxUnfinished = 64 << 20
-	// ordinary is what a connection may have before it takes turns. Members stay below it.
+	// ordinary is what a connection may have before it is throttled. Members stay below it.
 	ordinary = 2 * peerWindow
 	// silentAfter is how long a connection may send nothing while there is too much.
 	silentAfter = 5 * time.Second
 	// longestPause is how long a connection waits before it may send another ordinary amount.
 	longestPause = time.Second
-	// crowdedFor is how long ordinary connections wait before the one whose turn it is gets closed.
+	// crowdedFor is how long ordinary connections wait before the one that is being read gets closed.
 	crowdedFor = time.Second
 )
 
@@ -72,7 +72,7 @@ type load struct {
 	conns        int
 }
 
-// dense reports whether the ordinary connections of clients should take turns. None is closed for it.
+// dense reports whether the ordinary connections of clients should be throttled. None is closed for it.
 // It saves memory, because decoding and garbage make the heap up to three times as large as the total.
 func (l load) dense() bool { return l.total-l.most > maxUnfinished+l.burst/4 }
 
@@ -84,14 +84,14 @@ func (l load) exceeds(own int64) bool {
 	return l.total > maxUnfinished && own > maxUnfinished/int64(l.conns)
 }
 
-// waits reports whether such a connection must wait for its turn. It has already waited for excused of its bytes.
+// waits reports whether such a connection is throttled. It has already waited for excused of its bytes.
 func (l load) waits(own, excused int64) bool {
 	return l.exceeds(own) && (own-excused > ordinary || l.crowded())
 }
 
-// round is a period of longestPause, in which clients take turns whenever the listener is dense. A break follows, so that
-// every client's small calls get through. Turns cost little time only if single clients can send about as fast as the
-// server reads, so they end after a round in which less than maxUnfinished has arrived.
+// round is a period of longestPause, in which clients are throttled whenever the listener is dense. A break follows, so that
+// every client's small calls get through. Throttling costs little time only if single clients can send about as fast as the
+// server reads, so it ends after a round in which less than maxUnfinished has arrived.
 type round struct {
 	running bool
 	began   int64 // during a break, when that ends
@@ -99,7 +99,7 @@ type round struct {
 	slow    bool  // no round begins until the total has fallen to maxUnfinished
 }
 
-// advance reports whether clients must take turns.
+// advance reports whether clients must be throttled.
 func (r *round) advance(all load, arrived, now int64) bool {
 	over := r.running && now-r.began > int64(longestPause)
 	switch {

@@ -49,8 +49,8 @@ func (c *conn) send(ctx context.Context, m proto.Message) error {
 		return errUnread
 	}
 	select {
-	case c.turn <- struct{}{}:
-		defer func() { <-c.turn }()
+	case c.slot <- struct{}{}:
+		defer func() { <-c.slot }()
 	case <-ctx.Done():
 		return status.FromContextError(ctx.Err()).Err()
 	}

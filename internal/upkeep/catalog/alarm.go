@@ -19,7 +19,7 @@ type Alarm struct {
 }
 
 // GrownBranches returns the branches, other than the timeline own, that another cluster has written to since the earlier
-// listing before. A timeline that before lacks counts only if it is in appeared, the set of newly claimed timelines.
+// listing before. A timeline that before lacks counts only if it is in appeared, the set of newly acquired timelines.
 func (c *Catalog) GrownBranches(before map[string]*TimelineObjects, appeared map[string]bool, own string) (names []string) {
 	for _, t := range c.Branches() {
 		old := before[t.Name]

@@ -17,7 +17,7 @@ import (
 var ErrNoData = fmt.Errorf("%w: it has no data", archive.ErrNoPoint)
 
 // NoDataError returns the error for an archive without base backups and chunks. It is ErrNoData only if no cluster has
-// claimed a timeline. A cluster that has claimed one may have acknowledged writes, and starting empty would hide their
+// acquired a timeline. A cluster that has acquired one may have acknowledged writes, and starting empty would hide their
 // loss.
 func (meta Metadata) NoDataError() error {
 	names := strings.Join(meta.TimelinesWhere(func(name string) bool { return !meta.Retired[name] }), " ")

@@ -15,7 +15,7 @@
 //     origin.
 //   - The branch point is the last log entry that such a restore applied. The child's chunks follow that entry, so the
 //     child needs no base backup of its own at first.
-//   - An owner record is a JSON object that says which cluster writes a timeline, and what its origin is. To claim a
+//   - An owner record is a JSON object that says which cluster writes a timeline, and what its origin is. To acquire a
 //     timeline is to store such a record. It identifies the cluster by identity hashes, which are hashes of the IDs of the
 //     members' data directories and of the cluster's history ID (its lineage).
 //   - A fingerprint is a hash of one log entry. It tells the logs of two copies of one cluster apart.

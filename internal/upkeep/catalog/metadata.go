@@ -254,7 +254,7 @@ func (meta Metadata) Successor(t *TimelineObjects) string {
 	return ""
 }
 
-// HasNewerRestoreAttempt reports whether an automatic restore has claimed a child of the timeline since the timeline's own
+// HasNewerRestoreAttempt reports whether an automatic restore has acquired a child of the timeline since the timeline's own
 // newest owner record, and has elected no leader. The timeline's leader then stores its record again, to show that it has
 // not been replaced.
 func (meta Metadata) HasNewerRestoreAttempt(timeline string) bool {

@@ -29,7 +29,7 @@ const (
 
 // replaceState replaces the state with that of the first peer that can send one.
 func (k *Keeper) replaceState(ctx context.Context, e *episode) error {
-	// Each member claims the turn before it asks again, so of two that can reach each other, at most one goes on.
+	// Each member takes the turn before it asks again, so of two that can reach each other, at most one goes on.
 	k.fetching.Store(true)
 	defer k.fetching.Store(false)
 	s := k.situation(e)

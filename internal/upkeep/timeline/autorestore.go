@@ -62,7 +62,7 @@ func (r *AutoRestorer) Restore(ctx context.Context, reportWait func(error)) (*st
 }
 
 // HasData reports whether the archive has a base backup or a chunk. Members that get different answers do not have the same
-// archive. It returns an error if a cluster has claimed a timeline, but no timeline has data.
+// archive. It returns an error if a cluster has acquired a timeline, but no timeline has data.
 func (r *AutoRestorer) HasData(ctx context.Context) (used bool, err error) {
 	in := &reader{bucket: &bucket{inner: r.Archive.Bucket}}
 	meta, err := in.listMetadata(ctx)
@@ -114,7 +114,7 @@ func (r *AutoRestorer) attempt(ctx context.Context, s *activityDetector, quietPe
 		if err := job.run(ctx); err != nil {
 			return err
 		}
-		// Claim the new timeline, so that whichever member leads first continues it. Index makes this record sort after
+		// Acquire the new timeline, so that whichever member leads first continues it. Index makes this record sort after
 		// those of earlier attempts.
 		next.Timeline = catalog.ShortHash("timeline", next.IdentityHashes, job.origin.Timeline, job.origin.Revision, job.origin.BranchPoint)
 		next.Origin, next.RevisionBound, next.Index = job.origin, job.revisionBound, job.origin.BranchPoint.Index

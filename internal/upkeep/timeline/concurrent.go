@@ -73,17 +73,17 @@ func (w *concurrentWriterDetector) detect(ctx context.Context, own string) error
 // timelinesToWatch returns the timelines that a restore would consider: those that are not historical, including any that
 // have data but no owner record.
 func (w *concurrentWriterDetector) timelinesToWatch(ctx context.Context, meta catalog.Metadata) ([]string, error) {
-	var unclaimed []string
+	var unowned []string
 	for name, t := range w.timelines {
 		if t.NewestObject() != nil {
-			unclaimed = append(unclaimed, name)
+			unowned = append(unowned, name)
 		}
 	}
 	if w.cfg.Archive.RestoreEmpty && !time.Now().Before(w.nextFullScan) {
 		found := map[string]bool{}
 		err := w.bucket.list(ctx, "", "", func(o archive.Object) error {
 			if name, _, _ := strings.Cut(o.Name, "/"); !found[name] && !meta.HasRecord(name) && strings.Count(o.Name, "/") > 1 {
-				found[name], unclaimed = true, append(unclaimed, name)
+				found[name], unowned = true, append(unowned, name)
 			}
 			return nil
 		})
@@ -92,7 +92,7 @@ func (w *concurrentWriterDetector) timelinesToWatch(ctx context.Context, meta ca
 		}
 		w.nextFullScan = time.Now().Add(maxPruneInterval)
 	}
-	names := append(meta.CurrentTimelines(), slices.DeleteFunc(unclaimed, func(name string) bool { return meta.HasRecord(name) || meta.Historical[name] })...)
+	names := append(meta.CurrentTimelines(), slices.DeleteFunc(unowned, func(name string) bool { return meta.HasRecord(name) || meta.Historical[name] })...)
 	slices.Sort(names)
 	return slices.Compact(names), nil
 }

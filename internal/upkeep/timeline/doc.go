@@ -9,7 +9,7 @@
 //   - A base backup, or base, is a full backup of the state. A chunk holds consecutive committed log entries.
 //   - A timeline is the base backups and chunks that one cluster has written. A restored cluster writes a new timeline,
 //     which follows its parent from the branch point on.
-//   - An owner record says which cluster writes a timeline. To claim a timeline is to store such a record.
+//   - An owner record says which cluster writes a timeline. To acquire a timeline is to store such a record.
 //   - A fingerprint is a hash of one log entry. It shows whether an object comes from this member's log, or from that of a
 //     copy of the cluster.
 //   - A plan names the base backup and the chunks that restore one point.
@@ -25,8 +25,8 @@
 //
 // # Writing
 //
-// Every member runs an [Uploader] (uploader.go). On the leader, it runs a writer (write.go). The writer finds and claims
-// the cluster's timeline (claim.go, own.go), uploads a chunk at each interval (chunk.go), and starts base backups (base.go)
+// Every member runs an [Uploader] (uploader.go). On the leader, it runs a writer (write.go). The writer finds and acquires
+// the cluster's timeline (acquire.go, own.go), uploads a chunk at each interval (chunk.go), and starts base backups (base.go)
 // and pruning (prune.go) in the background. A write counts as archived only once a bucket listing has returned its chunk
 // (check.go). The leader also watches for concurrent writers (concurrent.go).
 //

@@ -140,7 +140,7 @@ func (w *writer) sweepLivenessMarkers(ctx context.Context) {
 type activityDetector struct {
 	*reader
 	followedTimeline string                 // see archive.Config.Timeline
-	ownTimeline      atomic.Pointer[string] // the timeline that this member is claiming, which does not count as activity; or nil
+	ownTimeline      atomic.Pointer[string] // the timeline that this member is acquiring, which does not count as activity; or nil
 	known            map[string]bool        // the names of the liveness markers and owner records seen so far
 	lastIndexes      map[string]uint64      // the highest log index seen in each timeline
 }
@@ -190,8 +190,8 @@ func (s *activityDetector) checkNewUploads(ctx context.Context) error {
 		name := names[i]
 		grown := end.index > s.lastIndexes[name]
 		s.lastIndexes[name], err = max(s.lastIndexes[name], end.index), cmp.Or(err, end.err)
-		for _, claim := range meta.RecordObjects[name] {
-			grown, s.known[claim.Name] = grown || !s.known[claim.Name], true
+		for _, record := range meta.RecordObjects[name] {
+			grown, s.known[record.Name] = grown || !s.known[record.Name], true
 		}
 		if grown {
 			alive = fmt.Errorf("%w: it writes the timeline %s", errClusterAlive, name)

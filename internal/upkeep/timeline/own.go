@@ -138,8 +138,8 @@ func (h committedLog) splitRecord(x *candidateTimeline, identities []string, ter
 // member has used before, it omits the chunks that end before the log index from.
 func (u *Uploader) listCandidates(ctx context.Context, meta catalog.Metadata, identities []string, from uint64) (out []*candidateTimeline, err error) {
 	own, remembered := meta.RecordsWithIdentity(identities), u.savedTimeline()
-	unclaimed := remembered != "" && !meta.HasRecord(remembered) // the archive has lost the timeline's owner records
-	if unclaimed {
+	unowned := remembered != "" && !meta.HasRecord(remembered) // the archive has lost the timeline's owner records
+	if unowned {
 		own = append(own, &catalog.OwnerRecord{Timeline: remembered, Origin: u.loadRestoreRecord().Origin})
 	}
 	for _, c := range own {

@@ -21,7 +21,7 @@ import (
 // writer uploads to the archive during one term as the leader, or while a member has no leader. Only one goroutine changes
 // its fields. Base backups and pruning run in other goroutines, so that they do not delay the chunks.
 //
-// A writer that is not the leader only adds committed entries to a timeline that a leader has claimed. It never claims or
+// A writer that is not the leader only adds committed entries to a timeline that a leader has acquired. It never acquires or
 // splits a timeline, and never prunes.
 type writer struct {
 	*Uploader

@@ -19,12 +19,12 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file finds the timeline that a writer appends to, and claims it by storing an owner record. own.go compares the
+// This file finds the timeline that a writer appends to, and acquires it by storing an owner record. own.go compares the
 // candidate timelines with the member's log.
 
 var errNoOwnerRecord = errors.New("no leader has claimed a timeline that this member's log continues")
 
-// openTimeline finds or claims the cluster's timeline, and determines the object after which the next chunk begins.
+// openTimeline finds or acquires the cluster's timeline, and determines the object after which the next chunk begins.
 func (w *writer) openTimeline(ctx context.Context) error {
 	meta, err := w.readMetadata(ctx)
 	if err != nil {
@@ -45,7 +45,7 @@ func (w *writer) openTimeline(ctx context.Context) error {
 	}
 	empty := tip.NewestObject() == nil
 	if empty && w.leads() {
-		if own, err = w.claimEmptyTimeline(ctx, meta, own); err != nil || own == nil {
+		if own, err = w.acquireEmptyTimeline(ctx, meta, own); err != nil || own == nil {
 			return err
 		}
 	}
@@ -140,10 +140,10 @@ func (w *writer) restoredTimelineName(o catalog.Origin) string {
 	return catalog.ShortHash("timeline", lineage, o.Timeline, o.BranchPoint)
 }
 
-// claimEmptyTimeline stores the owner record of a timeline that has no data, and waits until a listing returns the record.
+// acquireEmptyTimeline stores the owner record of a timeline that has no data, and waits until a listing returns the record.
 // Listings may lag, but one that has this record also has those of earlier leaders. If such a record appears, this leader
 // deletes its own and returns nil.
-func (w *writer) claimEmptyTimeline(ctx context.Context, meta catalog.Metadata, c *catalog.OwnerRecord) (*catalog.OwnerRecord, error) {
+func (w *writer) acquireEmptyTimeline(ctx context.Context, meta catalog.Metadata, c *catalog.OwnerRecord) (*catalog.OwnerRecord, error) {
 	identities := w.identityHashes()
 	if len(meta.ActiveTimelines()) > 0 && c.Name == "" && c.Origin.Timeline == "" {
 		w.cfg.Logger.Warn("the archive contains another cluster; a restore will have to name the timeline", "timeline", c.Timeline)
