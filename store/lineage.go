@@ -48,6 +48,10 @@ const termVersion = 1
 
 // termMark is a revision within a term. A majority that was rolled back may use a term again, so the term is also
 // identified by its first command.
+//
+// The state keeps a table of terms, because the log and the history are too short to prove that one state contains another.
+// It does if both know the same first command of the other's last term, and that term has reached the other's revision
+// here.
 type termMark struct {
 	term     uint64
 	first    [16]byte // hash of the first command's entry

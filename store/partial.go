@@ -17,6 +17,8 @@ import (
 
 // This file lets a transfer of the state continue where it broke off. Tables and value files never change, so the next
 // checkpoint of the same engine has most of them again. The receiver keeps the complete ones, and the sender leaves them out.
+//
+// The transfer starts over if the sender has restarted, or if another member leads.
 
 // origin identifies an open engine. It is random, because another engine or a copy uses the same names for other files.
 type origin string

@@ -22,6 +22,7 @@ import (
 // several batches in flight that commit out of order.
 //
 // The results are stored on disk. Only their sequence numbers and sizes are kept in memory.
+// Otherwise one client with small requests could fill the memory of every member.
 
 type session struct {
 	id       command.SessionID

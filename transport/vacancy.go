@@ -75,6 +75,8 @@ func (v *vacancyPeers) addReport(asker string, resp *peerpb.ConfirmResponse) {
 	}
 }
 
+// Prepare opens the connection for entries early: when the leader says that it is stopping, and with the first request for a
+// pre-vote or a vote. With TLS, that saves up to three round trips after a change of leader.
 func (v *vacancyPeers) Prepare(id string) {
 	p := v.t.known(id)
 	if p == nil {

@@ -9,6 +9,9 @@ import (
 //
 // The store has the newest values in its own memory, so most blob files are never read. At full load,
 // they would displace more than 1 GB of the application's cached files every minute.
+//
+// Writes can also pause while the kernel reclaims that memory. The drawback is that the first read from a removed file goes
+// to the disk.
 type unreadValues struct {
 	read atomic.Bool // whether any blob file has been read since the last one was created
 

@@ -111,6 +111,8 @@ func (m *Meter) Allow(timeout time.Duration) time.Duration { return timeout + m.
 // WithTimeout returns a context that ends after timeout and the allowance for some round trips. It reads the allowance when
 // the time is up, so it also covers a peak that begins meanwhile. Its cause is then context.DeadlineExceeded, but its
 // error may be context.Canceled, and its Deadline is the latest possible one.
+//
+// A request that must connect first gets three allowances.
 func (m *Meter) WithTimeout(ctx context.Context, timeout time.Duration, trips int) (context.Context, context.CancelFunc) {
 	if m == nil {
 		return context.WithTimeout(ctx, timeout)

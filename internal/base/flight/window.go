@@ -19,6 +19,7 @@ const (
 	// No flight beyond the base begins while MaxBytes are in flight. It is gRPC's window between members.
 	MaxBytes = 4 << 20
 	// FirstBytes takes the place of MaxBytes until the link has shown that it carries more.
+	// A long link may have little bandwidth, and messages that share it would all run out of time.
 	FirstBytes = 1 << 20
 	// Flights of largeFlight bytes gain nothing by waiting for more contents, and their work is spread over
 	// several stages that run at the same time. So largeFactor times as many are allowed beyond the base.
@@ -37,6 +38,7 @@ type Window struct {
 	// Base is the number of flights that are always allowed.
 	Base int
 	// Bytes takes the place of MaxBytes if it is lower and not 0.
+	// A member's batches get a sixteenth of MaxInFlightBytes, because the leader's queue must hold those of all members.
 	Bytes int64
 	// Wake is called on a goroutine of its own when a flight that Due has held back is due.
 	Wake func()

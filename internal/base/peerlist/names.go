@@ -46,6 +46,8 @@ var (
 // CheckNewAddr returns an error unless an address may enter the table of members. Operators paste
 // these addresses into commands, so none may contain what a shell or a flag parser would interpret.
 // ownDial is true if the application dials its peers itself. The address then need not be one of TCP.
+//
+// Addresses that are already in the table need only pass CheckAddr, so that their members still start.
 func CheckNewAddr(addr string, ownDial bool) error {
 	host, port, _ := net.SplitHostPort(addr)
 	ip, notIP := netip.ParseAddr(host)

@@ -9,6 +9,8 @@ import (
 )
 
 // This file has the queue in which Updates wait for a turn.
+//
+// An Update keeps its place until it returns. If all left a long queue, each commit would cost a run of each of them.
 
 // patience is how long an Update waits before it runs once out of turn, because it may not conflict with those before it.
 // It also limits how long one Update holds up the queue. That Update may be slow, or may have called one that waits.

@@ -10,6 +10,8 @@ import (
 type Slots chan struct{}
 
 // ProcessorSlots returns a slot for each processor, and at least two.
+//
+// Dozens of long reads at once would make every other goroutine wait for a processor, and cause an election.
 func ProcessorSlots() Slots { return make(Slots, max(2, runtime.GOMAXPROCS(0))) }
 
 // take returns false if a context is done first. Nil Slots set no limit.

@@ -20,6 +20,9 @@ import (
 //  1. It announces a proposal, which is a hash of all replicas that it has found. That hash becomes the history ID.
 //  2. It promises to take part in that bootstrap, and records the promise on its disk.
 //  3. It writes the first log entry, if it is among the first Settings.Voters replicas by ID. The others join later.
+//
+// A promise can be given up after a while, because a cluster acknowledges nothing before enough members vote. The first
+// entry cannot be taken back while raft runs, so an initial member that is left alone must restart.
 
 // MinBootstrapVoters is the fewest voters that may bootstrap a cluster from a DNS name. It keeps one or two replicas that
 // find no others from assuming that they are the whole application.

@@ -70,6 +70,9 @@ const (
 //
 // If want is set, each change follows from the table alone. A replacement is promoted before the old voter is demoted, so a
 // new leader needs no recorded plan to finish: it finds one voter too many.
+//
+// A voter that is down, and to which the name no longer resolves, loses its vote at once. That is safe, because it stays a
+// spare until Settings.ReplaceAfter has passed.
 func NextChange(t Table, want int) Change {
 	if i := slices.IndexFunc(t, func(r Row) bool { return r.ToBeVoter && r.canBePromoted() }); i >= 0 {
 		return Change{Kind: PromoteJoiner, ID: t[i].ID}

@@ -8,6 +8,9 @@ import (
 // This file decides what a member does when a peer rejects its data directory as outdated or unknown. The peer may itself
 // be wrong, for example because its disk is from an earlier cluster with the same ID, so the member first asks all other
 // members.
+//
+// Without a working majority, the word of one peer of the same history still keeps the member from voting. It might
+// otherwise elect a leader together with a lagging member.
 
 // RejectionPoll is the result of asking all peers whether they accept this member's data directory.
 type RejectionPoll struct {

@@ -119,6 +119,8 @@ func (d ShutdownDelay) String() string {
 // ShutdownDelayOf returns why the stopping member id should keep running, or NoDelay. diskless is true if the member will
 // not come back with its data. Surviving members without a quorum would then wait forever, and would keep new replicas from
 // restoring the archive.
+//
+// Members with disks do come back, so keeping the quorum would only slow down a stop of all of them.
 func ShutdownDelayOf(t Table, want int, id string, diskless bool) ShutdownDelay {
 	voters := t.voters()
 	stays := func(r Row) bool { return r.ID != id && !r.Stopping && !r.Gone }

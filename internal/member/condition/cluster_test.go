@@ -12,6 +12,9 @@ import (
 )
 
 // This file takes the steps of whole clusters, whose members are reduced to their facts and the value of one key.
+//
+// It tries every combination of three members, and a sample of five. No step may replace or outvote a right value, and the
+// steps must end. All members must then be well if the right value can be identified, and otherwise say why they wait.
 
 const right = "right"
 

@@ -5,6 +5,13 @@ import "slices"
 // Dispute is the latest difference without a majority that a member knows of. Each member stores it and passes it on,
 // so it outlasts those that have found it. It is not in the replicated state, because it must also be recorded without
 // a quorum, in every format, and by a member that applies no entries. The zero value means that there has been none.
+//
+// It records how many independent states must agree, and not which members. A member can return under its old ID with a
+// copy, and a new one that has applied the whole log is a true witness.
+//
+// A majority that outvotes a member does not end the dispute, because it may be about another key. The comparison after the
+// repair does. Only a majority with a damaged member ends it at once, because the repairs may leave only copies of one
+// state.
 type Dispute struct {
 	Number uint64 `json:"number"` // counts the cluster's disputes, so that an ended one is not taken for a new one
 	Stage  Stage  `json:"stage"`

@@ -16,6 +16,9 @@ import (
 // confirmer confirms that this member is still the leader by asking the other voters. raft's
 // VerifyLeader is not sufficient, because it also counts responses to requests sent before the
 // call.
+//
+// A round asks all voters, and the fastest answers are enough. Asking only a quorum would save CPU time, but a single
+// member may not get a processor for milliseconds.
 type confirmer struct {
 	node   *Node
 	askers *wait.Pool

@@ -33,6 +33,9 @@ const (
 // The followers decide, because a leader that is frozen or unreachable cannot.
 //
 // Invariant: distrust only drops messages, which cannot affect raft's safety.
+//
+// One follower alone never refuses the requests, because the leader may need it for its quorum. raft's transfer of
+// leadership would not help, because it needs the appends that fail.
 type distrust struct {
 	node    *Node
 	term    atomic.Uint64 // the term whose leader this member distrusts, or 0

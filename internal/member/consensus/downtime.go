@@ -21,6 +21,8 @@ import (
 // The running time also counts against the granted leases that are running. So the same entry sets their remaining times
 // again. If they are too many for one entry, earlier entries pause the others, and later entries set their times. Those
 // earlier entries repeat the old wall clock. A crash in between leaves these leases with their full TTL, which is safe.
+//
+// A paused lease is left alone, because the log does not know its last keep-alive.
 
 // renewalsPerEntry is how many leases one entry renews.
 const renewalsPerEntry = 1024
@@ -63,6 +65,8 @@ func whyUncounted(c clock.State, replicated uint64, now time.Time) string {
 
 // countDowntime must succeed before this member proposes any other command in its term. Otherwise that command would replace
 // the old wall clock, or create a lease against which the downtime must not count.
+//
+// It first applies all earlier entries, behind raft's barrier. That is no command, so it leaves the wall clock alone.
 func (n *Node) countDowntime() error {
 	term := n.Raft().CurrentTerm()
 	if n.cfg.WallClockLeases == nil || n.counted.Load() == term {

@@ -12,6 +12,9 @@ import (
 
 // This file keeps a busy leader in office. raft sends a heartbeat only after the answer to the one before, and steps down
 // if answers are a lease apart. That lease cannot be changed while raft runs.
+//
+// A busy leader that hears nothing still steps down, after the allowance and one election timeout. An idle leader with slow
+// followers does so after one and a half timeouts.
 
 // contacts records the latest real answer of each other member.
 type contacts struct {

@@ -14,6 +14,10 @@ import (
 
 // This file has both sides of a follower's refusal to store more. Dir decides on it. The refusal is an error in place of raft's
 // answer, because raft would take any answer but a success as a reason to send older entries. Heartbeats and votes pass.
+//
+// The follower also refuses appends without entries, so the leader never counts it as caught up. The leader's verdict, the
+// promoter and the readiness gate go by these answers, because the follower's condition may be five election timeouts old.
+// The leader truncates its own log as usual.
 
 // entryOverhead is more than the log needs for an entry beside its data.
 const entryOverhead = 128

@@ -46,6 +46,8 @@ func Import(ctx context.Context, cfg Config, seed bridge.Seed) (store.StreamInfo
 
 // Recover is like Restore, but takes the data from a stopped member's directory, which it leaves
 // unchanged.
+//
+// It also uses the intact entries of a log that was set aside, up to the damage, if they continue the member's data.
 func Recover(ctx context.Context, cfg Config, from string) (store.StreamInfo, error) {
 	return cfg.found(func(dir string, o store.Options) (*store.Store, store.StreamInfo, error) {
 		d, err := cfg.openStopped(from)

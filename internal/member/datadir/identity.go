@@ -65,6 +65,7 @@ type record struct {
 	// starts contains the newest start that the cluster is certain to know, and all later ones. The
 	// last one is the current start. A directory that was copied or restored from a backup is
 	// recognized because it lacks a start that the cluster knows.
+	// A counter alone would not notice two copies that were opened the same number of times.
 	starts []command.Start
 	// lineage names the history that the directory belongs to. It is zero if that has no name yet. Before the member has
 	// a cluster, it is the founding that the member has promised itself to.

@@ -13,6 +13,9 @@ import (
 
 // provenance is what has happened to the state since a comparison of all voters last passed, and the cluster's latest
 // dispute. Its slices are never modified.
+//
+// It is a local file, because the state is what gets copied. The sender of a state first names its own sources, because it
+// may be gone before it is asked.
 type provenance struct {
 	Sources  []string `json:"sources,omitempty"`  // see condition.Condition
 	Disputed bool     `json:"disputed,omitempty"` // members have differed without a majority

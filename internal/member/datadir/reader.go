@@ -18,6 +18,10 @@ const ReaderCacheBytes = 32 << 20
 const readerMemTableBytes = 2 << 20
 
 // Reader is the directory of a stopped single store. It is opened on a shadow, so no file changes.
+//
+// The log and Pebble's new tables take memory, but the existing tables do not. The state neither sorts, collects nor
+// compacts, because that would copy its files into memory. A Reader never creates the lock file, which might then belong to
+// root.
 type Reader struct {
 	State   *store.Store // with the whole log applied, as the next start will apply it
 	stopped *stopped

@@ -14,6 +14,9 @@ import (
 
 // This file chooses the first revision of a restored cluster. The same data may have been restored before, and clients
 // may remember revisions of that cluster. So the choice rises with the time, faster than any cluster writes.
+//
+// The leader chooses, because the members may have been restored at different times. Only local reads are served before its
+// first command. They see the revision of the founding, which that command compacts.
 
 const (
 	// revisionsPerMilli is three times the best measured rate of writes. JSON numbers are exact only up to 2^53, which

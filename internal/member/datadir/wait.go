@@ -15,6 +15,9 @@ func (i *Identity) Foundable() [16]byte { return foundersID(i.cfg) }
 // Found makes a directory that has waited (Config.Wait) a founder. raft is running by then, so bootstrap
 // must have it write the first log entry. If Found is interrupted after it has recorded the cluster's ID,
 // the next Open completes it.
+//
+// The first entry and the cluster's ID are the same as with InitialCluster. So a member that has only that entry counts as
+// empty, and the usual rules decide when it may vote.
 func (d *Dir) Found(bootstrap func(raft.Configuration) error) error {
 	return d.foundAs(foundersID(d.cfg), firstConfiguration(d.cfg.First), false, bootstrap)
 }

@@ -14,6 +14,8 @@ import (
 // open. Most leases are idle until they expire. The lessor has only a timer for each, and finds the rest in the table.
 //
 // A new leader starts these timers in steps. Until a lease has its timer, the table and the start of the term tell its deadline.
+//
+// A timer takes about 32 bytes, and a lease in the table about 40. Neither has pointers.
 
 // walkStep is how many leases the lessor visits while it holds the table's lock, for which apply may be waiting.
 const walkStep = 1024

@@ -156,6 +156,8 @@ func (e *environment) isAt(m kv.Member) bool {
 // checkMove refuses a new start at an address that this member does not know, until a check in the background has found
 // that it is of this environment. That includes a peer with an unknown ID, which a copy of the cluster may have added. It
 // does not block.
+//
+// A start that the state has recorded is never checked again, so a running cluster does not depend on the name server.
 func (e *environment) checkMove(id transport.Identity, how autopilot.ArrivalKind) error {
 	m := kv.Member{ID: id.From, Addr: id.Addr}
 	if !e.named() || e.isAt(m) {

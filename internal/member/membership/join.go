@@ -71,6 +71,7 @@ func (s *discovery) join(addrs []string, unclear error) {
 		case errors.Is(err, kv.ErrStaleIdentity) && waits:
 			// The member has lost its disk and was started as usual. It joins once an operator has removed it.
 			// Each attempt costs the cluster a log entry.
+			// A list is meant to stay, so a supervisor may start the member before then. With Join, the member stops instead.
 			g.cfg.Failing.Report(notJoined, err)
 			s.notAdmitted(err)
 			wait.Pause(g.cfg.Ctx, nil, g.takes(timeouts.JoinAgain))
@@ -132,6 +133,8 @@ func (s *discovery) joined(from transport.Identity, resp *peerpb.JoinResponse) {
 
 // rejoin asks the cluster to add this directory again, under a new incarnation. The directory keeps its data: the leader
 // first checks that its own history contains all of it, and the member then catches up like any other that was away.
+//
+// The directory's log is a prefix of the history, so only its promises are void.
 func (s *discovery) rejoin(peers []autopilot.PeerInfo) {
 	g := s.g
 	req, err := s.returnRequest()

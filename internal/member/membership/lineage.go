@@ -13,6 +13,9 @@ import (
 
 // This file gives each history its own name, the lineage. The cluster's ID cannot serve, because a cluster that is
 // founded again has the same one.
+//
+// The lineage is committed through the log, so that existing clusters get one. A restore only clears it, because several
+// members may restore the same backup, and must end with equal states.
 
 // Lineage returns the name of this member's history, or zero if it has none.
 func (g *Group) Lineage() [16]byte {
@@ -22,7 +25,7 @@ func (g *Group) Lineage() [16]byte {
 // hasLineage reports whether the applied state has a lineage.
 func (g *Group) hasLineage() bool { return g.cfg.Dir.State.State().Lineage() != [16]byte{} }
 
-// lacksLineage reports whether the leader has yet to commit one. The founders of a promise (see place/founding.go) know it before
+// lacksLineage reports whether the leader has yet to commit one. The founders of a promise (see autopilot/bootstrap.go) know it before
 // the format has been raised.
 func (g *Group) lacksLineage() bool {
 	return !g.hasLineage() && (g.Format() >= command.Format3 || g.Lineage() != [16]byte{})

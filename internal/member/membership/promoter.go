@@ -147,6 +147,8 @@ func (s *promoter) carryOut(table kv.Membership, what, id string, change func(co
 }
 
 // avoidLeading implements Config.AvoidLeading.
+//
+// The member leads only until another voter is up to date. If it is soon elected again, it waits for timeouts.PassOnBack.
 func (s *promoter) avoidLeading(table kv.Membership) {
 	g := s.g
 	if !g.cfg.AvoidLeading || (!g.cfg.Node.LastElection().Planned && time.Since(s.passed) < g.takes(timeouts.PassOnBack)) ||

@@ -13,6 +13,9 @@ import (
 
 // This file bootstraps a cluster with the data in an archive. Only the initial member with the lowest ID reads that. If there
 // is data, it bootstraps the cluster alone, and the others join. Otherwise it writes the first entry, and the others follow.
+//
+// The member hands the state to its running raft as a snapshot, with itself as the only voter. Until that is durable, its
+// identity says that the directory is abandoned, so the restore begins again after a crash.
 
 // Revival is how an initial member restores automatically from an archive.
 type Revival struct {

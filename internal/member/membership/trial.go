@@ -14,6 +14,9 @@ import (
 // This file makes the first readiness of a new replica wait for a comparison of its data. Otherwise a rollout would
 // replace all independent states with copies of the leader's. The same holds for a member that restarts, and catches
 // up with a snapshot. Votes never wait for it.
+//
+// Only readiness holds up an orchestrator, and a copy is as good a voter as its source. One independent member is enough,
+// because a dead voter must not stall the rollout. A dispute ends the wait, because waiting would not resolve it.
 
 // ErrOnTrial is why a new replica is not ready during that time.
 var ErrOnTrial = errors.New("its data has not been compared with that of an independent member yet")

@@ -23,6 +23,10 @@ import (
 // checks that the pinned directories are still there. It fails for good once one is not. Reads, writes and syncs of open
 // files are not checked.
 // Pin, Release and Watch do nothing on a nil *FS.
+//
+// The check and the call are two steps, so a file that is opened for writing is checked again. A call that is under way at
+// the moment of a move can still leave an empty file in the new directory, or rename or delete one there. The files of a
+// Config.LogStore get only the check that Watch makes once a second.
 type FS struct {
 	disk.FS
 	pins    atomic.Pointer[[]pin]

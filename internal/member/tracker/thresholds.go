@@ -67,6 +67,8 @@ func (p Peer) Silent(now time.Time, limit time.Duration) bool {
 }
 
 // Unreached is like Silent, but also counts the time before this member began to lead, if its requests failed then.
+// So changes of the leader do not keep a dead spare. The leader must also have missed the peer for a while itself, so that
+// a bad link that it had as a follower removes no member.
 func (p Peer) Unreached(now time.Time, limit time.Duration) bool {
 	return p.Silent(now, limit) || (!p.failing.IsZero() && now.Sub(p.failing) > limit)
 }

@@ -47,6 +47,9 @@ type Metadata struct {
 	// Historical contains the timelines that a restored cluster has continued, according to a marker, and whose objects a
 	// restore of the newest data does not need. Their owner records are downloaded only on demand, so that the cost of a
 	// start does not grow with the number of earlier restores.
+	// Readers download all records if they find no plan. A marker does not count if the child is retired, or was written
+	// concurrently. A historical timeline that grows without a marker of concurrent writers is a branch only for "archive ls"
+	// and for restores of earlier points, and pruning leaves it alone.
 	Historical map[string]bool
 	current    []string // the result of CurrentTimelines
 

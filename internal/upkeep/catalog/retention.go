@@ -53,6 +53,9 @@ type PruneInput struct {
 // includes the ancestors that the leader's timeline continues, but those are kept for the longest retention that any of
 // them has recorded. It never deletes another branch or the objects which that branch needs, because they may be the only
 // copy of another cluster's data.
+//
+// The retention counts from the newest upload. A timeline that records none, like those of v0.1.0, is never pruned by a
+// successor.
 func (e *PruneInput) Actions() (out PruneActions) {
 	meta, tip := e.Catalog.Metadata, e.Catalog.Find(e.OwnRecord.Timeline)
 	if tip == nil || meta.Retired[tip.Name] || meta.sharedWithConcurrentWriter(tip.Name) {

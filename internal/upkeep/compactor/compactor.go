@@ -2,6 +2,7 @@
 //
 // Log entries contain the proposer's wall clock time, which may be wrong. The compactor trusts that
 // time only within bounds set by its own monotonic clock.
+// Otherwise a clock that is briefly a year ahead would stop compaction for a year.
 package compactor
 
 import (

@@ -11,6 +11,8 @@ import (
 
 // chunkBoundary is a state that the member has recorded after applying a log entry. A chunk can end only at such a state,
 // because its name contains the revision and the running hash, which the log alone does not provide.
+//
+// There is a boundary for every 4 MiB of log, so that a backlog is uploaded in parts.
 type chunkBoundary struct {
 	state        store.State
 	at           time.Time // when it was recorded, by this member's clock

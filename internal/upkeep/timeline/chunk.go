@@ -38,6 +38,8 @@ type logReader interface {
 
 // describeChunk returns the name and size of the chunk that holds the log entries after the object head, up to the state
 // st. It reads the entries, because the name records their timestamps.
+//
+// The upload reads the entries a second time, so that no chunk has to be buffered.
 func describeChunk(head *catalog.Object, st store.State, key catalog.EncryptionKeyID, log logReader) (*catalog.Object, error) {
 	var entry raft.Log
 	if err := log.GetLog(st.Index, &entry); err != nil {

@@ -16,6 +16,9 @@ import (
 // This file detects concurrent writers: other clusters that write into the same archive while this one runs. It needs no
 // clock, because it compares one listing with the next. own.go handles a copy of the cluster that writes into the same
 // timeline.
+//
+// A timeline that descends from the leader's own has a concurrent writer, and so has a branch that has grown since the
+// previous listing.
 
 // firstFullScanDelay is how long a leader with RestoreEmpty waits before it first lists the whole bucket, to find timelines
 // that have lost their owner records. It repeats that scan at every maxPruneInterval.

@@ -16,6 +16,9 @@ const firstPollDelay, followerGrace = 10 * time.Second, 25 * time.Second
 
 // followerMonitor is what an Uploader runs while another member leads. It checks that this member sees the leader's uploads
 // and could restore them, and it lets raft truncate the part of the log that the archive has.
+//
+// It also lists the archive after every quarter of SnapshotLogBytes. It plans a whole restore at its start, for each new
+// leader, every hour, and more often while the archive is not reliable.
 type followerMonitor struct {
 	*Uploader
 	seen          chunkBoundary // the newest state that was found in the archive

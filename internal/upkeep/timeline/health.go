@@ -61,6 +61,9 @@ func (u *Uploader) markSuspect(index uint64) {
 
 // noteDivergence marks all existing base backups as suspect if this member's state was found to differ from that of other
 // members. It returns true in that case.
+//
+// Nothing independent confirms the values in a base backup. So this applies if the member is outvoted, is repaired as the
+// leader, or sees a dispute end.
 func (u *Uploader) noteDivergence() bool {
 	differed := u.cfg.Dir.HasDiffered()
 	if differed {

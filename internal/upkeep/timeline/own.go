@@ -13,6 +13,9 @@ import (
 // This file decides which timeline in the archive is the cluster's own. A cluster that was started from copies of the disks
 // has the same directory IDs and the same history ID as the original. But each start of a member appends a log entry that
 // no other start has, so the fingerprints of the entries tell the two clusters apart.
+//
+// If the log no longer has an object's entry, the member uses the timeline that it remembers, and starts with a new base
+// backup. Disks that were set back to a snapshot count as a copy, too.
 
 // logMatch is the result of comparing an archived log entry with the entry at the same index in the member's raft log.
 type logMatch int

@@ -30,6 +30,9 @@ func (u *Uploader) loadRestoreRecord() (r restoreRecord) {
 // logWithBootstrapEntry is a restored member's raft log plus one synthetic entry, which holds the restored cluster's first
 // configuration. That entry directly follows the last restored entry. It never went through raft, but a replay of the
 // archive needs it.
+//
+// Only restored members have that entry. If another member leads before it is uploaded, the archive gets a gap and a new
+// base backup.
 type logWithBootstrapEntry struct {
 	logReader
 	restoreRecord

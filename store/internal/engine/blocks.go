@@ -45,6 +45,8 @@ func newBlockCache(o *Options) *blockCache {
 
 // FitBlocks sizes the cache of blocks. The essential blocks get up to a quarter of Options.CacheBytes, even if the memtables
 // have taken the engine's share. FitBlocks returns how much the store's other caches must give up for that.
+//
+// Without those blocks, each lookup would read the filters and indexes of the files again.
 func (e *Engine) FitBlocks(d BlockDemand) (borrowed int64) { return e.blocks.fit(d) }
 
 func (c *blockCache) fit(d BlockDemand) (borrowed int64) {

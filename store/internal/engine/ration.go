@@ -10,6 +10,8 @@ import (
 
 // This file keeps compactions from filling the disk. A compaction that fails loses nothing, but a flush or a write to
 // the log that fails stops the member.
+//
+// A compaction asks for space as it writes, because Pebble does not report its size in advance.
 
 // ErrNoRoom ends a compaction. Pebble deletes its output, and tries again later.
 var ErrNoRoom = errors.New("the rest of the disk is reserved for the log and for flushes")

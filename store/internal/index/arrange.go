@@ -16,6 +16,8 @@ import (
 //
 // A range scan reads a separate block for each value that is still in revision order, whereas a run has neighbouring keys
 // in the same block. So the fewer runs hold the long-lived values, the cheaper a scan is.
+//
+// The runs on the two sides of a segment that stays in place are not merged.
 
 const (
 	// maxMovedChangeBytes is the average size of its changes from which a segment is not moved into a sorted run. Reading

@@ -13,6 +13,8 @@ import (
 // bloomFilter is a Bloom filter of the user keys in the index, including those whose index rows are not written yet. It
 // spares the write of a new key a search through all levels of Pebble. All bits of a key are in one word, so that a lookup
 // has at most one cache miss.
+//
+// Pebble's own filters cannot spare that search, because Get skips those of the last level.
 type bloomFilter struct {
 	words []atomic.Uint64
 	keys  int // how many keys it was sized for

@@ -87,6 +87,8 @@ func (x *Index) settle(ctx context.Context, compacted uint64) error {
 			return err
 		}
 		// Sorting one list after another would starve the writers.
+		// All members remove history at the same moment, and while every processor is busy, Go looks for network events only
+		// every 10 ms.
 		wait.Pause(ctx, nil, 3*time.Since(began))
 		if err := context.Cause(ctx); err != nil {
 			return err

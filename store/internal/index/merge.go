@@ -19,6 +19,9 @@ import (
 //
 // A merge can copy many gigabytes. So it goes through the keys in steps, stores its progress with each batch, and frees the
 // files of the input runs as it goes. At most one merge is in progress at a time.
+//
+// It frees the inputs after 16 MiB for each of them, so it needs at most about 700 MB however large they are. It leaves out
+// a change only if the index has a later one, and never more changes than the segments have counted as obsolete.
 
 // mergeProgress is the position and the counters of the merge of sorted runs that is in progress. It is stored, so that the
 // merge resumes after a restart.

@@ -29,6 +29,9 @@ func (x *Index) changeRevisions(p *piece) (revs []uint64, err error) {
 
 // findObsolete reports for each change in the segment p, in order, whether it is obsolete. It fails unless exactly as many
 // changes are live as the segment's counters say. keyBytes is the size of the obsolete changes' keys.
+//
+// A segment marks only the revisions that have garbage. An interrupted rewrite may have deleted that garbage, and left a
+// live change of the same revision. So if rows are missing, each change of a marked revision is looked up.
 func (x *Index) findObsolete(ctx context.Context, p *piece, watermark uint64) (obsolete []bool, keyBytes int64, err error) {
 	revs, err := x.changeRevisions(p)
 	if err != nil {

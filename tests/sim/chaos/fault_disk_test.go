@@ -147,6 +147,9 @@ type power struct{ nodes []*node }
 
 // begin freezes all members before it cuts the power to any of them, so that no member acknowledges
 // anything after another one has lost power.
+//
+// Without the freeze, an fdatasync that is running at that moment sometimes succeeds although its data is lost. After a
+// real power failure, no process would see that result.
 func (f power) begin() error {
 	var errs []error
 	for _, step := range []func(*node) error{(*node).freeze, (*node).cutPower, (*node).kill} {
