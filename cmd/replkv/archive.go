@@ -19,7 +19,8 @@ import (
 
 const locationHelp = `An archive is a directory, or a URL such as s3://bucket/prod?endpoint=https://host&region=eu-west-1.
 Credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, from the file in the parameter
-credentials-file, or with instance-role=true from the machine's role.`
+credentials-file, or with instance-role=true from the machine's role. That file has the format of
+~/.aws/credentials, and may change while a member runs. AWS_ENDPOINT_URL and AWS_REGION work too.`
 
 // remote gives package cli the parts of package offsite.
 var remote = cli.Offsite{Open: offsite.Open, ParseAge: func(texts ...string) (archive.Cipher, error) { return offsite.ParseAge(texts...) }}
@@ -143,6 +144,13 @@ have several timelines that a restore could choose, called branches. The cluster
 
 A cluster that still writes a retired timeline stops archiving. Nothing is deleted: --undo reverses the
 command, and --timeline can still select a retired timeline.
+
+If the retired timeline began with "replkv restore", the one that it continues is not retired, and
+becomes a branch again. The command names the branches that are left.
+
+Members never delete a retired branch. To free its space, first check that "replkv archive ls -o json"
+does not show it as continued, because a newer timeline may need its objects. Then delete the archive's
+directory that is named after the timeline, and the timeline's files in the directory timelines/.
 
 ` + locationHelp,
 		Example: "  replkv archive retire s3://bucket/prod 5f3a9c0e1b7d2a46"}

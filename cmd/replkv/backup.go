@@ -149,6 +149,9 @@ Do not use restore to repair a single member. Instead, remove it and let it join
 From an archive, the command restores the newest data. For a point-in-time recovery, select an earlier
 point with --at or --revision. If you restore several members, give each of them the same --revision.
 
+A time after the newest upload is refused. If the cluster was down and then restored, a time during that
+outage gives the data with which it was restored.
+
 ` + locationHelp,
 		Example: `  replkv restore monday.backup --dir new-data
   replkv restore s3://bucket/prod --at '2026-03-01 14:05:00' --dir new-data

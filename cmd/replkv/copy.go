@@ -38,6 +38,9 @@ A key that had a lease is attached to that lease again. If the lease has ended, 
 cluster and the lease's ID is taken, the lease is created again with the time that it had left. The cluster's
 own history does not record that time. So without --from, such keys are skipped, and their number is printed.
 
+The commands copy, import and del warn when they change an indexed table. They recognise only tables
+whose Prefix ends with / or :, and whose IndexPrefix is the default.
+
 ` + locationHelp,
 		Example: `  replkv copy jobs/ --revision 1200 --if-absent
   replkv copy jobs/ --from s3://bucket/prod --at -2h --if-absent

@@ -46,7 +46,21 @@ revisions, and appear in batches. Other fields are ignored, and named once on st
 With --format consul, import reads the output of "consul kv export". With --format etcd, it reads that
 of "etcdctl get -w json". It decodes their base64. Neither has TTLs, so those keys do not expire.
 
-At a bad line, import stops and names it. Everything before that line is written.`,
+At a bad line, import stops and names it. Everything before that line is written.
+
+It is safe to repeat import after any error.
+
+A key is attached to an existing lease only if the export is from the same cluster, or if the key has
+that lease already. That lease keeps its own remaining time. A key with a TTL gets a lease as from Grant,
+with a notice, in three cases: the export lacks "leaseKind" because it is older than v0.6.0, the
+cluster's format is below 5, or the whole TTL is above 30 days and the server does not allow that. Such a
+lease ignores --wall-clock-ttl, and counts towards the limit of leases. The same holds for copy.
+
+With more than 100,000 leases, export, import and copy keep a list in $TMPDIR, which takes at least 32
+MiB, and up to about 100 bytes for each lease. If they cannot write that file, they use memory.
+
+Only keys and values are imported. import prints a notice if it drops Consul's flags or etcd's leases,
+and stops if the input mixes Consul's namespaces.`,
 		Example: "  replkv import < data.jsonl\n  replkv import data.jsonl --if-absent\n  consul kv export app/ | replkv import --format consul"},
 		func(ctx context.Context, db *cluster, args []string) error {
 			in := a.in

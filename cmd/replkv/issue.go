@@ -32,7 +32,19 @@ logs. To lock it out before it expires, add the name to the file of "replkv serv
 For a client in another language or for grpcurl, give --pem. The command then writes three files that
 every gRPC library takes: ca.crt, client.crt and client.key. Such a client must ask for the server name
 ` + secret.ServerName + `, whichever member it connects to. To test the files, give them to any command
-as --ca, --cert and --key.`,
+as --ca, --cert and --key.
+
+While you replace the secret, issue with NEW,OLD in that order. A credential from OLD alone does not
+trust a member that uses NEW, and the first secret signs the certificate of --pem.
+
+Each range of a call must lie within one prefix, in both branches of a transaction. status, check, member
+ls and Client.Sync need --status. A credential cannot list all leases, or get a TTL above 30 days. It can
+end or renew a lease only if it may write all keys of that lease, whose ID every reader of these keys
+knows. It can end a lease only if bit 19 of the ID is set, because IDs without that bit can be guessed.
+Grant sets the bit, and a client that generates its own IDs must set it too.
+
+With a credential that has expired or is refused, commands exit with 3, or with 6 if a write may have
+taken effect. status and check exit with 2 if it is refused but has not expired.`,
 		Example: `  replkv secret issue billing --write billing/ --read config/ --expires 90d > billing.credential
   replkv secret issue monitor --status > monitor.credential
   replkv check --secret-file monitor.credential

@@ -31,7 +31,21 @@ number that increases with each holder of the lock.
 If the cluster is unreachable or replkv is killed, the command's process group is interrupted, and
 killed 3 s later, before the next holder can begin. Signals to replkv are passed on to the group. If
 the command exits by itself, nothing is killed. On Windows, only the command itself is killed, and
-not if replkv is.`,
+not if replkv is.
+
+The lock's lease lasts 15 s. If it cannot be renewed, the group gets SIGINT 4 s before the next holder
+can begin. If a signal ends the command, the rest of its group is interrupted and killed in the same way.
+If replkv is killed, the process lock-watchdog does that, and sends SIGKILL at once if the lock may be
+lost already, or after Ctrl-Z. When replkv passes on SIGINT, SIGTERM, SIGHUP or SIGQUIT, SIGKILL follows
+5 s later, and the lock is held until then. SIGUSR1, SIGUSR2 and SIGWINCH are only passed on.
+
+An interactive command gets the terminal. If a script has called "replkv lock", Ctrl-C interrupts that
+script only if it also ends the command. Ctrl-Z suspends the command together with replkv. If the lock
+expires while they are suspended, the command is killed instead of continued.
+
+The signals do not reach a process of another user, or one that leaves the group, as with setsid, timeout
+without --foreground in a script, or a shell with job control. The command can also outlast its lock if
+replkv is paused, or if the lease is revoked.`,
 		Example: `  replkv lock nightly -- ./backup-everything
   replkv lock --try nightly -- ./backup-everything || test $? = 5   # already running elsewhere`},
 		func(ctx context.Context, db *cluster, args []string) error {

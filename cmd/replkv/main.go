@@ -4,7 +4,7 @@
 // The command is a separate module, so that applications that import the library do not also depend
 // on the modules that only the command needs. Install it with:
 //
-//	go install github.com/replkv/replkv/cmd/replkv@latest
+//	go -C cmd/replkv install .    # in a clone
 package main
 
 import (
@@ -118,6 +118,7 @@ does not hold; 6 the change may have been made, completely or in part.`,
 			nameArguments(cmd)
 		}
 	}
+	root.AddCommand(formatsTopic())
 	return root
 }
 

@@ -107,7 +107,9 @@ func (a *app) listDead(ctx context.Context, db *cluster, args []string) error {
 func (a *app) deadCommand(verb, short string, do func(rawQueue, context.Context, string) error) *cobra.Command {
 	var all bool
 	cmd := withClient(patience, &cobra.Command{Use: verb + " QUEUE [ID...]", Short: short, Args: cobra.MinimumNArgs(1),
-		Long: short + ". Exit code 4 if there is no such dead letter.", Example: "  replkv queue " + verb + " mails/ --all"},
+		Long: short + ". Exit code 4 if there is no such dead letter.\n" +
+			"QUEUE may be mails for the prefix mails/, unless a queue with the exact prefix mails has jobs.\nWith --all, write the exact prefix.",
+		Example: "  replkv queue " + verb + " mails/ --all"},
 		func(ctx context.Context, db *cluster, args []string) error {
 			ids := args[1:]
 			if all == (len(ids) > 0) {

@@ -22,7 +22,9 @@ func (a *app) secretCommand() *cobra.Command {
 
 Give the same secret to all members and to the commands that manage them, with --secret-file or
 in the variable REPLKV_SECRET. Every holder of the secret has full access. Give clients a credential
-from "replkv secret issue" instead.`,
+from "replkv secret issue" instead.
+
+No flag takes the secret itself, because other users can see a process's arguments.`,
 		Example: `  replkv secret cluster.secret
   export REPLKV_SECRET=$(replkv secret)`,
 		RunE: func(_ *cobra.Command, args []string) error {

@@ -69,7 +69,21 @@ The flags can also be in a file for --config, which restore and recover read as 
 
   join = app.internal:7000
   voters = 3
-  secret-file = /etc/replkv/cluster.secret`,
+  secret-file = /etc/replkv/cluster.secret
+
+The default directory is replkv-data/ID. Without --id, the ID can change between two starts, for example
+if it is a container's host name. So before serve creates a directory, it looks at the others in
+replkv-data, except those that are in use or belong to other members in --peers. If it finds just one
+with the same token, it uses that directory and its ID: a cluster's member with --join and --voters, or a
+single store without --join and --peers. If it finds anything else, it asks for --dir. With --dir alone,
+serve refuses a cluster's member, unless that member has the default ID, 1.
+
+With a secret, serve offers neither gRPC's health service nor gRPC reflection. To probe such a member,
+use the HTTP probes at the address of --metrics. Clients that have the secret may create leases with a
+TTL above 30 days, without --long-leases.
+
+--metrics and --status-page each accept 128 connections, but at most an eighth of the files that the
+process may open, and close them after 5 idle minutes.`,
 		Example: `  replkv serve
 
   # replicas behind one name, the same on each:
