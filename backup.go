@@ -52,6 +52,9 @@ const maxBackups = 2
 // otherwise be deleted stay on disk. It stops early only if ctx is done, w returns an error, or the
 // store stops. Errors from w are wrapped. Backup returns ErrOverloaded if two other backups are
 // already running; a base for Config.Archive counts as one. If it fails, discard whatever was written.
+//
+// On a file system without hard links, as on Windows, the member first copies its files, and refuses the backup if that
+// would nearly fill the disk. The same copy is made to send the state to another member.
 func (db *DB) Backup(ctx context.Context, w io.Writer, opts ...ReadOption) (BackupInfo, error) {
 	o := readOptions(opts)
 	fail := func(err error) (BackupInfo, error) {

@@ -38,6 +38,10 @@ type Config struct {
 
 	// Dir is the member's data directory. Open creates and locks it. It belongs to exactly one member
 	// of one cluster. Never replace it with a copy. Required.
+	//
+	// Only the owner has access to the directories and files that the library creates (modes 0700 and 0600). Open, Restore and
+	// Recover log a warning if other users can read an existing Config.Dir, and leave its mode unchanged. On Windows, new
+	// files inherit the permissions of their directory, and there is no warning.
 	Dir string
 	// Peers lists all members, including this one: "a=10.0.0.1:7000,b=10.0.0.2:7000,c=10.0.0.3:7000".
 	// The same list works on every machine, can stay in the configuration, and can grow. It replaces
@@ -50,6 +54,11 @@ type Config struct {
 	//
 	// If Dir is empty and a listed member has data, this member asks to join it. A new cluster is founded
 	// only once every listed member answers that it is empty and has the same list.
+	//
+	// If listed members belong to different clusters, a cluster without a majority of the list refuses writes and linearizable
+	// reads with ErrNoLeader while another one has a leader. A single store always counts as having one. Backups and Local
+	// reads still work. The refusal ends once the other members are empty, or have shown no leader for five election timeouts,
+	// so a recovered store can serve beside old members that have no quorum.
 	Peers string
 	// Join replaces Peers if the members come and go. With Voters, it is a name that stands for all replicas, such as "app.internal:7000".
 	//
@@ -87,6 +96,8 @@ type Config struct {
 	// accepts all, so that a secret can be replaced one member at a time (docs/security.md).
 	//
 	// To give a client fewer rights, issue it a credential with "replkv secret issue".
+	//
+	// The secret is not in the directory, backups, logs, the status or a debug bundle, and is no part of the cluster's ID.
 	Secret string
 
 	// --- Logging and backups ---
@@ -96,6 +107,12 @@ type Config struct {
 	// The store waits at most 10 ms for it. If it is slower, up to 10,000 lines wait in memory, in their
 	// order, and older ones are dropped and counted. Close waits up to 5 s for these lines, but only
 	// 1 s for a logger that blocks.
+	//
+	// A peer that has not started yet, or has announced its Shutdown, is logged as "waiting for a peer" at level INFO, and
+	// after a minute with the warning "peer unreachable". If a peer just stops answering, that warning comes after two
+	// election timeouts, or at the fourth such failure within a minute. If a peer refuses this member, it comes immediately. A
+	// member that has had no majority for several seconds logs an error. Background work that fails is logged at most once a
+	// minute.
 	Logger *slog.Logger
 	// Events is notified of elections, membership changes, snapshots and stalls.
 	Events EventListener
@@ -117,10 +134,17 @@ type Config struct {
 	// Wildcard addresses such as 0.0.0.0 are rejected. A new address
 	// must have a host name or IP address and a numeric port. With Dial, both parts may consist of
 	// letters, digits and the characters _ . / @ + -.
+	//
+	// Neither part may begin with - or +. The form is checked whenever an address enters the table of members. An address that
+	// is already there stays valid.
 	Addr string
 	// The store serves its peers on Listener, or on Listen, a host:port address. If neither is set,
 	// the application must mount the peer service on its own gRPC server with RegisterPeer (but see Peers
 	// and Secret). The store closes Listener, even if Open fails.
+	//
+	// With Peers or Secret, the default is the member's own address if that has an IP address or localhost. With a host name,
+	// it is all interfaces, or with InsecurePeers only the address that the name resolves to. If the machine does not have the
+	// address yet, a member that has run before or has Voters keeps trying to listen.
 	Listen   string
 	Listener net.Listener
 	// Dial opens connections to peers. TCP is the default.
@@ -143,6 +167,10 @@ type Config struct {
 	//
 	// With Voters, the default is 30 s, silent spares are removed after the same time, and no such removal
 	// is permanent.
+	//
+	// The leader replaces one voter at a time, and never promotes a non-voter that was not added as a spare. If the leader
+	// changes, the new leader counts ReplaceAfter from zero again. But if the spare has already been promoted, the new leader
+	// finishes that replacement.
 	ReplaceAfter time.Duration
 	// AutoUpgrade raises the cluster's format as soon as all members run a release that knows a newer
 	// one, as Upgrade does. There is then no way back to the previous release. Set it on all members
@@ -157,6 +185,9 @@ type Config struct {
 
 	// RefusedCredentials names a file that lists the names of credentials, one per line. This member refuses them, and closes
 	// their connections. The file must exist, and is read again every second. Set it on all members.
+	//
+	// If the file cannot be read later, or has a line that is not a valid name, the member keeps refusing the names that it
+	// knows, and its health status becomes degraded.
 	RefusedCredentials string
 	// PeerTLS secures the traffic between members. A member uses its certificate both as a client and
 	// as a server, and the certificate's DNS names must include the member's ID (see PeerID). Required
@@ -168,6 +199,14 @@ type Config struct {
 	// A member verifies its peers' certificates itself, regardless of InsecureSkipVerify and of what the
 	// application's server has verified. Without PeerCAs, RootCAs and ClientCAs, it uses the system's
 	// authorities.
+	//
+	// A caller's certificate must be currently valid and allow server authentication, so one that is only for clients cannot
+	// act as a member. The caller must belong to this cluster, with the directory that the cluster knows. Malformed entries,
+	// and terms or indexes that no real cluster can reach, are refused.
+	//
+	// Open returns ErrInvalidConfig if PeerTLS names no authorities and those of the system do not trust its certificate. The
+	// member checks its own certificate at the start and every minute. If the ID, the authority or the key usage is wrong, it
+	// logs a warning, and Ready gives the reason.
 	PeerTLS *tls.Config
 	// PeerID returns the member ID that a peer's certificate is valid for. By default, a certificate
 	// is valid for each of its DNS names.
@@ -194,6 +233,15 @@ type Config struct {
 	// affected. The first calls after Open wait until the keys whose time is over are gone. Set it on all members, because
 	// only a leader that has it counts. If a clock has gone back by more than 10 s, the leader logs a warning and counts no
 	// downtime. Default false: only time with a leader counts. See docs/usage.md.
+	//
+	// In a cluster, those keys are gone once Ready has returned. In a single store, no call sees them, but call Ready first if
+	// you expect more than 50,000, because other calls wait at most RequestTimeout. Local reads, a store that is full or
+	// damaged, and a Reader do not wait, and may show expired keys.
+	//
+	// Some downtime never counts: the time for which the leader's machine is suspended, the age of a backup that is restored,
+	// and the time before the election of a leader that lacks this setting or is older than v0.5.0. If the last leader's clock
+	// was behind its predecessor's last write, the first 10 s do not count, so that no time counts twice. After a clock has
+	// been ahead and was corrected, no downtime counts until the real time has reached the time that the wrong clock showed.
 	WallClockTTL bool
 
 	// HistoryAge is how long earlier revisions remain readable. It must be the same on all members
@@ -215,6 +263,9 @@ type Config struct {
 	//
 	// The leader checks the size once a second, so the limit can be exceeded. See docs/limits.md.
 	// Default 0: no limit. Minimum 1 MiB.
+	//
+	// Retries of earlier writes work above the quota too. So does a Txn that deletes a key at a known revision and sets
+	// another key of at most 256 bytes instead, which is how a queue changes the state of a job.
 	QuotaBytes int64
 	// These limits apply to writes made through this member. Data that was written under other limits
 	// can still be read and deleted, so members can be reconfigured one at a time.
@@ -243,9 +294,18 @@ type Config struct {
 	// WriteDeadline is how long a write to the log may take, and how long applying entries may stall.
 	// After that, the member stops so that another member can become the leader, and Err wraps
 	// raftlog.ErrStalled. It must exceed the longest pause from which the disk recovers. Default 10 s.
+	//
+	// A disk that hangs only on reads does not stop its member. The calls return when their contexts end.
+	//
+	// Config.WriteDeadline includes the time for which a write to the disk waits for another write. So a disk whose syncs take
+	// more than a third of WriteDeadline can stop its member.
 	WriteDeadline time.Duration
 	// RequestTimeout applies to calls whose context has no deadline. It does not limit the body of
 	// a Scan loop. Default 10 s.
+	//
+	// Ready, Watch, KeepAlive, Backup, Scan, Count, ClearRange and locks may take longer. If a context has a longer deadline,
+	// the call waits for an unavailable cluster until then. No call can end while it is in your own reader, writer or
+	// function.
 	RequestTimeout time.Duration
 	// ScrubInterval is how often this member searches its files for damage (DB.Scrub). A restart does not
 	// put the next scrub off by more than 10 minutes. A negative value turns regular scrubs off. Default 24 hours.
@@ -257,6 +317,9 @@ type Config struct {
 	// recently used keys and values. The default follows the memory of the machine or container, and GOMEMLIMIT.
 	// Without GOMEMLIMIT, it is 18 MiB in 128 MiB, 128 MiB in 512 MiB, and an eighth from 1 GiB on, up to 4 GiB.
 	// docs/sizing.md describes how much memory a member uses.
+	//
+	// In a small container, a value of 128 MiB also restores the full queue of watches. The log warns if the cache or the
+	// number of leases brings the member near a limit of memory.
 	CacheBytes int64
 	// SnapshotLogBytes is how large the log grows before a snapshot truncates it. This limits how much
 	// a restart has to replay. Default 64 MiB, or a 32nd of the disk if that is less.
@@ -269,6 +332,9 @@ type Config struct {
 	// members that need its state. A negative value means no limit, but then sending a snapshot slows down
 	// writes. By default, the limit is 32 MiB/s while the member has callers, and there is none while it is
 	// idle. Minimum 1 MiB/s.
+	//
+	// A follower that receives the state catches up only if the log grows more slowly than this. After an interruption, the
+	// next transfer skips the files that have arrived, unless the sender has restarted or another member leads.
 	SnapshotRateBytes int64
 	// LogStore opens raft's log in a directory inside Dir. It must be the same every time the
 	// directory is opened. The default is store/raftlog, replkv's own log. It writes batches several times

@@ -167,7 +167,7 @@ func (e *stopError) Is(target error) bool { return target == ErrClosed }
 // start much later. If ctx is done while there is no leader, the error matches ErrNoLeader and gives the
 // reason, such as a failed TLS handshake. Config.Logger gets the reason during the wait.
 //
-// With Config.Peers, it also waits for a new cluster to raise its format, for up to two election timeouts (docs/upgrading.md).
+// With Config.Peers, it also waits for a new cluster to raise its format, for up to two election timeouts; see [DB.Upgrade].
 //
 // With Config.Voters, a replica that has just joined also waits until its data has been compared with that of an
 // independent member, for at most 5 minutes (docs/damage.md). It serves calls meanwhile.
@@ -288,6 +288,9 @@ func (db *DB) fatal(err error) {
 // Close waits for a slow disk while it makes progress, up to two minutes for each part of the store. If the disk
 // pauses for longer than Config.WriteDeadline, Close returns an error, and Open returns ErrDirLocked until the disk
 // has finished.
+//
+// Close ends all goroutines except one that the logger blocks. After a fatal disk error, goroutines and files that the
+// disk blocks remain until the process ends.
 func (db *DB) Close() error {
 	if len(db.node.Voters()) == 1 {
 		db.recordLeases(context.Background(), time.Second)
@@ -334,6 +337,10 @@ var ErrNoSuccessor = membership.ErrNoSuccessor
 // stop at once. With Archive.RestoreEmpty, it also waits that long for a successor if a member that is not
 // stopping would otherwise lose the quorum, or for 25 s without a deadline. It returns ErrNoSuccessor if
 // either wait fails, or if it cannot confirm in time that the others keep their quorum.
+//
+// With RestoreEmpty, Shutdown should return an error if the other members need this member's vote for their quorum. It can
+// wrongly return nil if this member knows no leader, and the others take more than 0.5 s to answer. In a very busy
+// process, Shutdown without a deadline can take about 33 s instead of 25 s. Give it a deadline.
 func (db *DB) Shutdown(ctx context.Context) error {
 	db.group.Stop()
 	db.session.Close()

@@ -105,6 +105,10 @@ func AsSpare() MemberOption { return kv.AsSpare() }
 // Every member, including the non-voters, must confirm that it knows the format. Upgrade returns
 // ErrUnsafeChange if a member runs an older release, or has not answered when ctx is done. See
 // docs/upgrading.md.
+//
+// A new cluster begins at format 1, and raises it to the newest one that all initial members know once they all run. Calls
+// that need that format wait until then. If a member runs a release of format 1 before that, the cluster stays at format
+// 1.
 func (db *DB) Upgrade(ctx context.Context) error {
 	if err := db.calls.Check(ctx); err != nil {
 		return db.calls.Wrap("Upgrade", OutcomeNotDone, err)

@@ -52,6 +52,9 @@ import (
 // a single member has Archive.RestoreEmpty, and never waits for peers; use Ready for that. It returns ErrInvalidConfig, ErrDirLocked, ErrWrongCluster,
 // ErrRemoved, ErrStaleIdentity, ErrFormatTooNew, ErrCorrupt, or an error from the disk. If Open
 // fails, it closes cfg.Listener.
+//
+// A file that the member may not read, for example after a start as another user, does not count as damaged. Open fails,
+// and names the file.
 func Open(cfg Config) (*DB, error) {
 	db, err := open(cfg)
 	if err != nil && cfg.Listener != nil {

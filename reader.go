@@ -43,6 +43,8 @@ var _ KV = (*Reader)(nil)
 // It ignores the settings for the network. It returns ErrDirLocked if the store is running, an fs.ErrNotExist if cfg.Dir has no
 // store, ErrCorrupt if the directory is not whole, and ErrInvalidConfig for the member of a cluster or with a Config.LogStore.
 // After a crash, it applies the end of the log in memory.
+//
+// If the directory is a copy without the file LOCK, a reader does not keep Open from using it.
 func OpenReadOnly(cfg Config) (*Reader, error) {
 	r, err := openReadOnly(cfg)
 	if err != nil {

@@ -51,8 +51,15 @@ func ServerOptions() []grpc.ServerOption { return netlimit.ServerOptions(transpo
 // A single response above 128 MiB is refused. Other protocols, and calls that the application passes to
 // [grpc.Server.ServeHTTP], are not counted. See docs/limits.md.
 //
-// A limit of 0 means a quarter of the files that the process may open. The store itself applies
+// A limit of 0 means a quarter of the files that the process may open, but at most 10,000. The store itself applies
 // this limit to Config.Listen and Config.Listener.
+//
+// Each open store also keeps 16 file descriptors in reserve, and waits for a free one if those are used up.
+//
+// gRPC does not tell replkv when it drops the response to a canceled call, so that response still counts towards the limit
+// on unread answers. After a dropped response of tens of MiB, each further response of that size on the same connection
+// waits up to 0.5 s until it fits within that limit. After several dropped responses, the connection is closed, and the
+// client reconnects.
 func LimitListener(l net.Listener, limit int) net.Listener { return netlimit.New(l, limit) }
 
 // listen opens the store's own listener, if it has one. If patient is set, the machine may get the address later.
@@ -163,6 +170,11 @@ type ServiceOption func(*service.Options)
 // the call has any effect. It may run several times for one call, for example if the call both
 // reads and writes. For a stream, it runs once, when the stream begins. If fn returns an error, the
 // caller receives ErrPermissionDenied with the text of that error.
+//
+// Ending a lease, keeping it alive and attaching a key to it need write access to all its keys. Each such call reads these
+// keys and passes them to fn, for at most 8 leases at a time. When the commands import and copy recreate the lease of a
+// key with a TTL, fn sees a Grant, and LongLeases applies to the whole TTL. From format 4 on, the ID of such a key's lease
+// cannot be guessed without the data directory, a backup or the archive.
 func Authorize(fn func(ctx context.Context, a Access) error) ServiceOption {
 	return func(o *service.Options) { o.Authorize = fn }
 }
@@ -177,6 +189,11 @@ func LongLeases() ServiceOption { return func(o *service.Options) { o.LongLeases
 //
 // Call RegisterClient before Serve. It returns ErrAlreadyRegistered if the server already has these
 // services. After Close, their methods return UNAVAILABLE.
+//
+// A request may contain 400,000 messages, nested 100 levels deep. A member serves 4 calls of Lease.Leases at a time, and
+// ends such a call or a backup if its client has not read for a minute. A client's session ends after an hour without a
+// write. For retries, the cluster keeps 256 KiB of results for each client, or 32 KiB once those of all clients exceed 64
+// MiB. Beyond that, a retry may return ErrResultDropped.
 func (db *DB) RegisterClient(s grpc.ServiceRegistrar, opts ...ServiceOption) error {
 	if err := service.Register(s, serviceBackend{db}, db.serviceOptions(opts)); err != nil {
 		return fmt.Errorf("replkv: RegisterClient: %w", err)
@@ -194,6 +211,8 @@ func (db *DB) RegisterClient(s grpc.ServiceRegistrar, opts ...ServiceOption) err
 //
 // The service refuses callers that present the certificate of a removed member, until another
 // operator adds that member again. This needs format 2 at the time of the removal.
+//
+// A certificate that also names a current member is accepted.
 func (db *DB) RegisterAdmin(s grpc.ServiceRegistrar, opts ...ServiceOption) error {
 	o := db.serviceOptions(opts)
 	authorize := o.Authorize

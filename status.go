@@ -63,6 +63,8 @@ type Status struct {
 	// zero if there is no certificate, and with Config.Secret.
 	CertificateExpires time.Time
 	// CertificateWarning is how long before that the warnings begin: a quarter of its lifetime, but at most 30 days.
+	//
+	// Health becomes Degraded once 7 days or a quarter of the lifetime are left, whichever is shorter.
 	CertificateWarning time.Duration
 	// ExpiringCredentials has the names and expiry times of the credentials that clients have used on this member in the last tenth
 	// of their life. A name stays for 25 hours after that use, or until a renewed credential has taken its place.
@@ -81,6 +83,11 @@ type Status struct {
 
 	// ProcessorWait is the longest time for which a goroutine has waited for a processor, in the samples of the last four
 	// election timeouts. A call takes a few such waits; see docs/sizing.md.
+	//
+	// A call through package client takes about twice as many waits, and a cached Get in a single store none. The log warns if
+	// the wait stays above a sixteenth of ElectionTimeout. Deadlines, TTLs and MaxStaleness do not adapt to it. At 0.3 s,
+	// moving a vote takes 20 s. A client's first call, its Updates with several reads, and Updates of one key from several
+	// members then come close to RequestTimeout.
 	ProcessorWait time.Duration
 	// ExpiryDelay is how long the most overdue lease or key with a TTL has waited for its deletion. It is 0 on a follower.
 	ExpiryDelay time.Duration

@@ -159,6 +159,9 @@ func (s *snapshot) Scan(ctx context.Context, r Range, o kv.ScanOptions) iter.Seq
 // If a step fails, as with ErrLeaseNotFound or ErrNotInteger, no step has an effect. Txn returns ErrInvalidArgument if a
 // branch puts a key twice, or puts and deletes it. It returns ErrTooLarge if t has more than Config.MaxTxnOps
 // comparisons and steps, or reads or returns too much. It can also fail like [DB.Set].
+//
+// Towards the limit on reading, a value counts each time it is compared, and a key in a range counts 32 bytes more than
+// its length.
 func (db *DB) Txn(ctx context.Context, t Txn) (TxnResult, error) {
 	op, err := db.cfg.writeLimits().Txn(&t)
 	if err != nil {

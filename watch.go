@@ -41,6 +41,10 @@ func (h history) Changes(q store.ChangesQuery) (store.ChangesPage, error) {
 // An error is yielded in the last pair. Among them are a *CompactedError if history was removed before it was
 // delivered, ErrFutureRevision for a start that does not exist yet, ErrInvalidArgument if r ends before it begins,
 // ErrOverloaded if Config.MaxWatches are running, ErrNoLeader, ErrClosed, and the error of ctx.
+//
+// Each watch holds its own copy of the change that it is delivering. The watches of a WatchLoop, of remote clients and of
+// etcd's API share one copy of a change above 2 KiB. For a client that does not read, gRPC holds about 64 KiB and up to
+// two more messages, in buffers that can be five times their size.
 func (db *DB) Watch(ctx context.Context, r Range, opts ...WatchOption) iter.Seq2[Change, error] {
 	return db.watch(ctx, watch.Options{Range: r, WatchOptions: kv.WatchOptionsOf(opts)})
 }

@@ -27,6 +27,11 @@ type Config struct {
 	Unencrypted bool
 	// MaxLoss is how many seconds of acknowledged writes may be lost with the whole cluster, as long as the
 	// Bucket keeps up. The leader begins an upload after two fifths of it. Default 5 s, minimum 100 ms.
+	//
+	// With the default, three idle members make about 720 listings an hour. A store that is always written to makes 1,800
+	// puts, up to 4,000 listings, and 1,800 deletions once the retention is reached, or more above 2 MiB of writes a second.
+	// Doubling MaxLoss halves the puts, the deletions, and up to 1,800 of the listings. RestoreEmpty in a cluster adds 360
+	// puts and 360 deletions. A bucket that keeps versions gets up to 52,000 delete markers a day.
 	MaxLoss time.Duration
 	// Retention is how far back the archive can restore. A negative value keeps everything. Default 7 days,
 	// minimum 1 minute. Timelines that the cluster continues keep their own retention if it is longer.

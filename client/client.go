@@ -46,6 +46,10 @@ var (
 
 // Dial returns a client. It validates cfg (kv.ErrInvalidConfig) but does not connect until the
 // first call. Close the client after use.
+//
+// If a call of package client times out while its member has no leader, the error reports only the timeout, and not the
+// missing leader. Status, and the command replkv, give the reason. With several endpoints, package client allows 2 s to
+// establish each connection. Servers with ServerOptions allow 10 s for a handshake.
 func Dial(cfg Config) (*Client, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {

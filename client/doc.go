@@ -60,4 +60,9 @@
 // Config.RequestTimeout applies to calls whose ctx has no deadline, and to each page of a Scan.
 // Time spent in the body of the loop does not count. A Watch runs until its ctx is done. If its
 // stream breaks, or is silent for Config.WatchTimeout, the Watch continues at another endpoint.
+//
+// # Streams
+//
+// Each watch or scan occupies an HTTP/2 stream. The client runs up to 8 of them on its main connection, and opens a
+// further connection for every 96 more, so that streams stay free for other calls.
 package client

@@ -188,9 +188,15 @@ func (c *Cipher) Decrypt(data []byte) ([]byte, error) {
 }
 
 // IsEncrypted reports whether a value looks like a result of Encrypt with a key. It needs no key, and verifies nothing.
+//
+// The command replkv and the status page show such a value as "encrypted", with its size. A pipe or a file gets the
+// encrypted bytes.
 func IsEncrypted(value []byte) bool { return sealed.Is(value) }
 
 // Codec returns a codec for tables and queues that encrypts the output of inner. If inner is nil, it uses their default, JSON.
+//
+// Do not write a codec that calls Decrypt itself, because every value that it cannot decode would look like a wrong key. A
+// process with the wrong keys removes no index rows of existing records, and uses up no attempts of jobs.
 func (c *Cipher) Codec(inner kv.Codec) kv.Codec {
 	if inner == nil {
 		inner = jsonvalue.Codec{}

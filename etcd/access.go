@@ -105,7 +105,7 @@ func (p *permit) check(u *users) error {
 }
 
 // mayLease requires write access to the keys attached to a lease, because they are deleted when the
-// lease ends. Attaching another key requires the same access; see docs/security.md.
+// lease ends. Attaching another key requires the same access; see replkv.Authorize.
 func (s *server) mayLease(ctx context.Context, op string, id int64) error {
 	if id <= 0 {
 		return nil

@@ -20,6 +20,8 @@ type Adder interface {
 	// An existing key keeps its lease and its remaining time. The options TTL and WithLease apply only
 	// if Add creates the key. Conditions and ReturnPrevTo are refused with ErrInvalidArgument: use
 	// AddOp in a Txn for these, and to learn the revision.
+	//
+	// A remote client must be allowed both to read and to write the key.
 	Add(ctx context.Context, key string, delta int64, opts ...SetOption) (int64, error)
 }
 

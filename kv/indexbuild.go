@@ -20,6 +20,12 @@ import (
 // on any number of members. If it fails, call it again. If two records have the same value in a new unique index,
 // it drops that index again, and returns a *UniqueError. If a record cannot be decoded, no new index becomes
 // ready. Verify lists all these records.
+//
+// A writer that does not declare an index leaves a record's old rows behind. To find them, Build reads the whole index and
+// its records once. It does not add the records that are marked while it runs.
+//
+// Clear also removes the copies of v0.5.0, and writing or deleting a record removes its own, though not always within an
+// Update. On a full disk, or without permission to write IndexPrefix, copies may stay without an error.
 func (t IndexedTable[T]) Build(ctx context.Context) error { return t.build(ctx, false) }
 
 // Rebuild is like Build, but also repairs the indexes that are ready. It writes only the rows that

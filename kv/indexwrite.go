@@ -16,6 +16,10 @@ import (
 // Set stores value under key, and updates the indexes. It returns a *UniqueError if another record
 // has one of its unique values. The index rows get the lease of the record. With TTL, Set takes three
 // writes instead of one, because it has to create that lease first.
+//
+// Set refuses a record that it could not decode again. Each indexed value is a key of its own, which every Set of the
+// record writes, and which counts towards the limits of a transaction and of a lease. The indexed value and the record's
+// key together must not exceed the size limit of a key.
 func (t IndexedTable[T]) Set(ctx context.Context, key string, value T, opts ...SetOption) (Revision, error) {
 	w, err := t.newWrite(key, value, opts)
 	if err != nil {
@@ -31,6 +35,9 @@ func (t IndexedTable[T]) Set(ctx context.Context, key string, value T, opts ...S
 }
 
 // Delete deletes key and its index rows. If these cannot be worked out, or are too many for a transaction, it leaves them to Rebuild.
+//
+// While the quota is exceeded, a release that does not declare every index can delete only marked records, and no index
+// can be dropped.
 func (t IndexedTable[T]) Delete(ctx context.Context, key string, opts ...DeleteOption) (DeleteResult, error) {
 	var o DeleteOptions
 	for _, opt := range opts {
@@ -99,6 +106,8 @@ type IndexedTx[T any] struct {
 // Set stores value under key when the transaction commits. It checks unique indexes immediately, and
 // writes nothing if it returns a *UniqueError. It accepts neither conditions nor TTL: read the key, and
 // use WithLease.
+//
+// To swap the unique values of two records, first give one of them a temporary value.
 func (t IndexedTx[T]) Set(key string, value T, opts ...SetOption) error {
 	w, err := t.indexed.newWrite(key, value, opts)
 	switch {

@@ -33,6 +33,8 @@ type LeaseInfo struct {
 //
 // A lease lives for at least its TTL after Grant or the last successful keep-alive. Time without a
 // leader does not count, and the loss of a leader can add a little; see docs/guarantees.md.
+//
+// With replkv.Config.WallClockTTL, a clock that is ahead can end the lease of a key with a TTL early.
 type Lessor interface {
 	// Grant creates a lease. It returns ErrInvalidArgument if ttl is not between MinLeaseTTL and
 	// MaxLongLeaseTTL, ErrConflict if the requested ID is in use, and ErrOverloaded if there are already
@@ -101,6 +103,11 @@ func KeepLease() SetOption { return setOption(func(o *SetOptions) { o.KeepLease 
 // Time without a leader does not count, so a key of 30 minutes still exists after a weekend of
 // downtime. If a deadline matters, set replkv.Config.WallClockTTL, or store the deadline in the value
 // and check it.
+//
+// Many keys that expire together take a while to delete. Leases from Grant do not wait for them, and neither do keys whose
+// TTL is at most half or at least twice as long. While expiry is behind, it slows the writers, and deletes keys faster
+// than they create them. But deleting a key can take ten times as long as loading it in bulk, so keys that were loaded at
+// full speed for a minute can end ten minutes late.
 func TTL(d time.Duration) SetOption {
 	if d == 0 {
 		d = -1 // 0 would mean that the key does not expire

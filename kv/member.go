@@ -75,6 +75,14 @@ func MemberOptionsOf(opts []MemberOption) (o MemberOptions) {
 // A change returns ErrUnsafeChange, with the reason, if it could cost the cluster its quorum or if
 // the new voter is not ready. OutcomeOf reports whether a failed change was made anyway. AddVoter
 // and TransferLeadership may still take effect after they have returned an error.
+//
+// A new member begins as a non-voter, and receives the data. It becomes a voter only after it has kept up with the leader
+// for two election timeouts, so that writes do not have to wait for it. A member with damage or a nearly full disk is not
+// promoted, and does not get the leadership (internals/integrity.md).
+//
+// A change returns ErrInvalidArgument for a malformed ID or address, ErrMemberNotFound for an unknown ID, and
+// ErrInvalidConfig if the store has no Addr. ErrStaleIdentity, ErrRemoved and ErrWrongCluster mean that the cluster does
+// not accept the member's directory.
 type Cluster interface {
 	// Members returns the current members.
 	Members(ctx context.Context) (Membership, error)

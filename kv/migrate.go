@@ -21,6 +21,9 @@ import (
 //
 // Migrate stops at a record that cannot be decoded, or whose new form cannot be stored. If the call has stored batches
 // before that, its error also matches ErrOutcomeUnknown. The next call stops at the same record, with OutcomeNotDone.
+//
+// If a table has no Prefix because it takes a whole Sub, migrate a table on the parent store, with the prefix of the Sub
+// as its Prefix.
 func (t Table[T]) Migrate(ctx context.Context, progress string, change func(T) T) error {
 	target := migrationTarget[T]{newWrite: t.newWrite, replace: t.replace}
 	m := migration[T]{records: t, target: target, progress: progress, change: change}

@@ -26,6 +26,11 @@ import (
 // Set also fails with ErrInvalidArgument for a string that is binary data, such as a key from package tuple, and
 // for an error whose text JSON would lose, such as one from errors.New. Use []byte and string for these. Any other
 // interface with methods is stored, but to read it, the field needs a concrete type or json.RawMessage.
+//
+// A string counts as binary if it is invalid UTF-8 and also has a control character that logs do not have. Logs have ESC
+// and the characters from BEL to CR. In a key from package tuple, only tab, line feed and carriage return are exempt, but
+// a key in the middle of other text may go unnoticed. In any other string, JSON replaces each invalid byte with U+FFFD,
+// without an error.
 type Table[T any] struct {
 	Store  KV
 	Prefix string // added to the table's keys

@@ -29,6 +29,9 @@ func (e *retryAfter) Unwrap() error { return e.error }
 
 // Postpone returns an error with which a job puts itself off: it runs again after d, but no sooner than after 100 ms.
 // The attempt does not count and is no Failure, so a job can do this any number of times.
+//
+// Use it for a job that only a newer release of your program knows. The value must still decode, so keep the part that
+// varies in a json.RawMessage.
 func Postpone(d time.Duration) error { return postponed(max(d, retryPause)) }
 
 type postponed time.Duration

@@ -29,6 +29,14 @@ import (
 // does not pass, such as kv.ErrClosed, or refused credentials. It waits for all calls of do first, and
 // takes up to a few seconds more to store their results. During an outage, it also waits for the end of Drain or of
 // its lease, whichever comes first. The error is never nil.
+//
+// An attempt that returns kv.ErrQuota does not count either. One that wraps ErrPermanent or encrypt.ErrChanged counts even
+// with the wrong keys. After an outage, Work waits for LeaseTTL before it takes over the jobs of other workers, so that
+// they have time to reconnect. If the quota leaves no space for a long error text, only its first 32 bytes are kept.
+//
+// Workers that compete choose at random among the oldest few hundred jobs. Idle workers take turns, so if nearly all
+// workers are busy, a job can wait up to a second longer. A remote worker must be allowed to read and write Prefix, and to
+// use leases.
 func (q Queue[T]) Work(ctx context.Context, n int, do func(ctx context.Context, job *Job[T]) error) error {
 	if err := q.validate(); err != nil {
 		return err

@@ -56,6 +56,10 @@ type loaded struct {
 // Load reads files in PEM or DER: a certificate with its chain, its key, and one or more files containing the
 // certificates of the trusted authorities. If the files later become invalid, Files logs the error
 // and keeps using the last valid ones. log may be nil.
+//
+// Either format may be encoded as base64. Byte order marks, UTF-16, indentation, lost line ends and the order of a chain
+// do not matter. A damaged PEM block is an error, so that a file with several authorities cannot lose one unnoticed.
+// Encrypted keys, PKCS #7 and PKCS #12 are refused, and the error names the command that converts them.
 func Load(log *slog.Logger, cert, key string, authorities ...string) (*Files, error) {
 	return LoadWithRevocations(log, "", cert, key, authorities...)
 }
@@ -63,6 +67,8 @@ func Load(log *slog.Logger, cert, key string, authorities ...string) (*Files, er
 // LoadWithRevocations is like Load, but also refuses the certificates that are listed in the file
 // revocations. It contains one revocation list in DER, or several in PEM, and is reloaded like the
 // other files. "" means that there is no such file.
+//
+// The signature and the dates of a list are not checked.
 func LoadWithRevocations(log *slog.Logger, revocations, cert, key string, authorities ...string) (*Files, error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)

@@ -6,7 +6,7 @@
 #
 # bucket.credentials has the format of ~/.aws/credentials, but only one key, which can use nothing but this bucket.
 # The path in the bucket is the namespace. An existing cluster must keep the path that it has, or it starts empty.
-# docs/recipes.md says how to scale, and how to run one replica alone.
+# docs/recipes.md says how to scale. To run one replica alone, leave out the settings for voters and joining.
 #
 # If the first deploy had a wrong image, correct it, and then delete the ReplicaSet with the wrong one. Its pods are in
 # the name and never answer, so no cluster is founded, and the rollout waits forever. Deleted singly, they come back.
@@ -23,6 +23,7 @@ spec:
     - {name: members, port: 7000}
 ---
 apiVersion: policy/v1
+# This keeps drains from evicting two members at once. It does not limit updates, scaling or kubectl delete.
 kind: PodDisruptionBudget
 metadata:
   name: store
@@ -96,7 +97,8 @@ spec:
             - name: REPLKV_CLUSTER_TOKEN
               valueFrom:
                 fieldRef: {fieldPath: metadata.namespace}
-            # This is --zone. Kubernetes copies the label from the node since 1.35. Without it, the zone is empty.
+            # This is --zone. Kubernetes copies the label from the node since 1.35. Without it, the zone is empty,
+            # and the leader cannot spread the votes. With an earlier release, set the zone yourself.
             - name: REPLKV_ZONE
               valueFrom:
                 fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
@@ -109,10 +111,10 @@ spec:
           ports:
             - {name: members, containerPort: 7000}
             - {name: probes, containerPort: 8080}
-          readinessProbe:
+          readinessProbe: # passes once the next pod may be stopped; updates and drains rely on that
             httpGet: {path: /readyz, port: probes}
             timeoutSeconds: 5
-          livenessProbe:
+          livenessProbe: # fails only if the store has stopped, never because of other members
             httpGet: {path: /livez, port: probes}
             timeoutSeconds: 5
             failureThreshold: 6

@@ -16,6 +16,10 @@ func shipments(db concurrency.Store) queue.Queue[string] {
 
 // Order saves an order together with the job that ships it. If the same order is placed again within a
 // day, it is not shipped again.
+//
+// If a write is refused, neither the order nor its job is saved, and Order returns the error. If the worker's Update is
+// refused, the job runs again later, including book. After ErrQuota, that attempt does not count toward the queue's
+// MaxAttempts.
 func Order(ctx context.Context, db concurrency.Store, order, goods string) error {
 	_, err := db.Update(ctx, func(tx *replkv.Tx) error {
 		_, err := shipments(db).EnqueueIn(tx, order, queue.Dedup(order, 24*time.Hour))

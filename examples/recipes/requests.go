@@ -11,6 +11,8 @@ import (
 
 // NewRequest returns an ID for a new request. The client sends the same ID every time it repeats
 // the request.
+//
+// The ID begins with the hour, so that old answers can be deleted together. That takes less CPU time than a TTL for each.
 func NewRequest() string { return hour(0) + rand.Text() }
 
 // hour returns the prefix of the IDs of requests made that many hours ago.
@@ -28,6 +30,12 @@ var ErrRequestID = errors.New("invalid request ID")
 // DoOnce runs fn in an Update that also saves fn's answer. If the request has already been
 // executed, DoOnce returns the saved answer instead. If fn returns an error, nothing is written,
 // and the client may repeat the request.
+//
+// To refuse a request for good, have fn return a nil error and an answer such as "insufficient funds". If clients may use
+// an ID for two different requests, save a hash of the request with the answer, and compare it.
+//
+// If the store refuses the write, nothing is saved, and the client can repeat the request with the same ID. Above the
+// quota, saved answers are still returned, and old ones can still be deleted.
 func DoOnce(ctx context.Context, db replkv.KV, request string, fn func(*replkv.Tx) (answer string, err error)) (answer string, err error) {
 	if request >= hour(-2) { // allows for a client whose clock is an hour ahead
 		return "", ErrRequestID

@@ -24,6 +24,8 @@ func sessions(db *replkv.DB) replkv.Table[Session] {
 }
 
 // Login begins a session. The browser keeps its id in a cookie.
+//
+// If the store refuses the write, the user is not logged in.
 func Login(ctx context.Context, db *replkv.DB, user string) (id string, err error) {
 	id = rand.Text()
 	_, err = sessions(db).Set(ctx, id, Session{User: user, Ends: time.Now().Add(idle)}, replkv.TTL(idle))
@@ -31,6 +33,8 @@ func Login(ctx context.Context, db *replkv.DB, user string) (id string, err erro
 }
 
 // Logout ends a session.
+//
+// It works above the quota. If it returns an error, the session may still be valid.
 func Logout(ctx context.Context, db *replkv.DB, id string) error {
 	_, err := sessions(db).Delete(ctx, id)
 	return err
@@ -41,6 +45,9 @@ var ErrLoggedOut = errors.New("not logged in")
 
 // Visit returns and renews the session that a request belongs to. It returns ErrLoggedOut if the
 // session has ended.
+//
+// If the store refuses the renewal, Visit returns the session together with the error, and the session keeps its old
+// deadline. So after ErrQuota, you can still serve the request.
 func Visit(ctx context.Context, db *replkv.DB, id string) (Session, error) {
 	if id == "" || len(id) > 100 { // the browser can send anything
 		return Session{}, ErrLoggedOut

@@ -15,6 +15,9 @@ import (
 // are the values of a table, in JSON. Follow saves a copy in file and starts
 // with that copy, so that a process has its settings even if the cluster is unreachable.
 // While a value cannot be decrypted, it neither calls use nor changes the file.
+//
+// A process that embeds the store can do without the file, and scan its own member's data with replkv.Local. Follow only
+// reads the store. If a change of a setting is refused, all mirrors keep the old value.
 func Follow(ctx context.Context, db replkv.KV, file string, use func(settings map[string]string)) error {
 	if saved, err := load(file); err != nil {
 		slog.Warn("cannot load the saved settings", "err", err) // the cluster still has them

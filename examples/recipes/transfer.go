@@ -14,6 +14,8 @@ var ErrFunds = errors.New("insufficient funds")
 
 // Transfer moves money from one account to another. Either both accounts change or neither
 // does.
+//
+// Each conflict makes the transaction run again, which costs time, so spread the writes over many keys.
 func Transfer(ctx context.Context, db replkv.KV, from, to string, amount int) error {
 	if amount <= 0 { // a negative amount would take money from the receiver
 		return fmt.Errorf("the amount %d is not positive", amount)

@@ -51,4 +51,6 @@
 //
 // A program that imports this package works with every later release, and so do its files; see
 // docs/upgrading.md.
+//
+// If a damaged file of boltlog makes bolt panic, Windows cannot delete that file until the process ends.
 package boltlog

@@ -9,7 +9,7 @@ import (
 	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
-// TestPauses logs the table of docs/performance.md in an exhaustive run.
+// TestPauses logs the table of bench/README.md in an exhaustive run.
 func TestPauses(t *testing.T) {
 	sweep.Heavy(t)
 	const fast = electionTimeout / 4

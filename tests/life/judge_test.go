@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// mostLogBytes is the bound of docs/sizing.md: the defaults of SnapshotLogBytes and TrailingLogBytes,
+	// mostLogBytes is the bound of docs/internals/storage.md: the defaults of SnapshotLogBytes and TrailingLogBytes,
 	// and the files that are kept for reuse.
 	mostLogBytes = (64 + 16 + 64) << 20
 	// stateAllowance is what a state may take beyond twice its live data.

@@ -94,7 +94,7 @@ func TestAuditLogNamesCallersOfTheGateway(t *testing.T) {
 	}
 }
 
-// docs/security.md: "replkv-etcd adds user".
+// replkv-etcd adds the attribute user.
 func TestAuditLogNamesTheUser(t *testing.T) {
 	a, ctx := startAudited(t), patient(t)
 	for range 3 {

@@ -1,6 +1,14 @@
 // Package secret turns a cluster's shared secret into ordinary mutual TLS. Every holder of the secret
 // derives the same certificate authority from it, and issues its own certificate in memory. A holder can also
 // issue credentials, which give a client fewer rights.
+//
+// The authority is an Ed25519 key that is derived with HKDF-SHA256. A holder's certificate does not expire, so a wrong
+// clock does no harm. Anyone who can reach the port gets such a certificate, and can test guesses against it, which is why
+// short secrets are refused.
+//
+// For credentials in PEM, the secret yields two more authorities. One signs the members' certificates for ServerName, and
+// is the only one in ca.crt. The other signs the clients' certificates. Members accept neither between themselves, so a
+// client cannot pose as a member. These chains use ECDSA P-256, because many builds of gRPC do not support Ed25519.
 package secret
 
 import (

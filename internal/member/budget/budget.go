@@ -1,5 +1,20 @@
 // Package budget derives the default sizes of a member's caches and queues from the memory that is left for the store.
 // A smaller size only costs time. But a watch that overflows its queue reads the history, which must still exist.
+//
+// # What takes memory
+//
+// Memtables (2, or up to 8 while flushes lag) and cached blocks take up to a quarter of the cache, or up to half of one
+// below 112 MiB. With many keys, the blocks alone get a quarter. With cgo, both lie outside the Go heap, where glibc would
+// keep about 100 MB after they are freed unless M_MMAP_THRESHOLD is set.
+//
+// The rest of the cache holds recently used keys and values, their order in scanned ranges, a filter with up to 4 bytes
+// for each key, ranges of deleted keys, and up to 32 MiB for an index of the history. A value is cached if it is smaller
+// than about a 24th of the cache.
+//
+// Beside the Sizes, sorting takes a 16th of the cache, but from 8 to 32 MiB. Entries in flight take 5 MiB, or up to 20 MiB
+// if members are far apart. Each stream to a follower that receives the state takes up to 17 MiB, and that follower holds
+// two states while it installs one. A lease from Grant takes 40 bytes, 75 on the leader, and about 200 more there if it is
+// kept alive. Go's garbage doubles the heap.
 package budget
 
 import (

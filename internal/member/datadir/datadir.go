@@ -5,6 +5,21 @@
 //
 // The package also creates the directories of a new cluster from a backup or from another cluster's
 // data. It uses neither goroutines nor the network.
+//
+// # A full disk
+//
+// Open warns below 48 MiB, because a file system takes a part of the smallest supported disk for itself. Shortly before
+// the disk counts as full, the log frees its unused files, and the entries that no reachable follower needs. A follower
+// that is down then needs the whole state, which may fit only after data has been deleted.
+//
+// If other programs fill the disk, Open removes the ballast, the unused files of the log and temporary files. It never
+// deletes a state or a log that was kept after a repair or set aside as damaged. The ballast has 8 MiB plus a quarter of
+// the state, and up to 64 MiB more while the store is open. It never exceeds 128 MiB or a tenth of the disk. Without
+// preallocation, it is filled with zeros on Linux, and reserves nothing elsewhere.
+//
+// The reserve of inodes is a quarter, but at most 1,024. The empty files in ballast-inodes hold a tenth, but at most 32.
+// The same limits apply to the disk quota of the user or group, whether it is soft or hard. Reading a quota needs Linux
+// 5.14 and a local file system.
 package datadir
 
 import (

@@ -8,6 +8,27 @@
 // The state machine never refuses an operation for lack of space, because the size of the state
 // differs between members. Revoke, Compact and the members' own commands are never refused, so that
 // the store can shrink below its limit. Deletions are refused only if the disk has no room for them; see budget.go.
+//
+// # A full disk
+//
+// The store never shortens the configured history by itself. Deletions work until they have used a quarter of the reserve,
+// and half of what is left beyond that. The expiry of keys with a TTL waits whenever a deletion would be refused. The keys
+// of a lease from Grant can always be deleted, because the space for that is set aside when they are written. With less
+// than about 2.5 GiB free, a member reads the keys of a range once more before it deletes them, to learn the cost.
+//
+// Every member has to apply a deletion, also one in a Txn that writes. So the fullest disk of a voter decides, and a large
+// deletion may wait for up to three seconds. A remote client's other writes, such as the release of a lock, wait behind
+// it. A client's batch waits until there is room for all of it, so smaller writes can overtake it until its deadline.
+//
+// As long as the other running voters form a majority, deletions disregard three kinds of members, which may then stop.
+// The first has no room at all. The second is a follower that has had less than about 2.5 MiB free for ten minutes. The
+// third is any follower, if the leader is not full and the other voters each have at least 128 MiB free, and twice their
+// reserve. A follower with plenty of room does not know of full disks if it has had no call since they filled up, and
+// neither does a member of v0.4.0 or earlier.
+//
+// Keep-alives of keys with a TTL take at least 10 ms. They wait while less than about 4 MiB plus a sixteenth of the
+// reserve is free. The leader judges that by the size of its own disk, so a follower with a much smaller one makes them
+// wait too soon. A key does not expire while its keep-alive waits, unless the leader changes or restarts.
 package quota
 
 import (
