@@ -43,6 +43,11 @@ func followTutorial(t *testing.T, env []string) {
 	cmd := exec.CommandContext(ctx, "unshare", append(isolate, "bash", "-c", script)...)
 	cmd.Dir, cmd.Env = dir, append(append(os.Environ(), env...), "GOPATH="+filepath.Join(dir, "go"), "GOBIN=", "GOMODCACHE="+cache, "GOSUMDB=off", "NO_PROXY=*", "no_proxy=*",
 		fmt.Sprintf("GOPROXY=%s,file://%s/cache/download", local, cache))
+	clone, err := filepath.Abs("../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd.Env = append(cmd.Env, "CLONE="+clone, "GOWORK=") // the command's go.work points to the clone
 	out, err := cmd.CombinedOutput()
 	printed := strings.Split(string(out), separator)[1:]
 	if err != nil || len(printed) != len(wanted) {
