@@ -25,6 +25,8 @@ type operator struct {
 	loads     []*load
 	writes    []call // the operator's own, which belong to the history of the loads
 	token     *expiring
+
+	secretFile string // empty if the cluster has no secret
 }
 
 func newOperator(t *testing.T, commit string) *operator {
@@ -58,6 +60,9 @@ func (o *operator) try(r release, args ...string) (string, error) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, r.replkv, args...)
 	cmd.Env = append(os.Environ(), "REPLKV_ENDPOINTS="+strings.Join(o.endpoints, ","))
+	if o.secretFile != "" {
+		cmd.Env = append(cmd.Env, "REPLKV_SECRET_FILE="+o.secretFile)
+	}
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }

@@ -62,11 +62,7 @@ func releaseOf(t *testing.T, commit string) release {
 	b.Lock()
 	defer b.Unlock()
 	if b.release == nil {
-		root := "../.."
-		if commit != checkout {
-			root = checkOut(t, commit)
-		}
-		b.release = new(build(t, root, filepath.Join(shared.dir, commit)))
+		b.release = new(build(t, sourceOf(t, commit), filepath.Join(shared.dir, commit)))
 	}
 	return *b.release
 }
@@ -81,6 +77,22 @@ func build(t *testing.T, root, bin string) release {
 	mustRun(t, root, "go", "-C", "cmd/replkv", "build", "-ldflags=-s -w", "-o", r.replkv, ".")
 	mustRun(t, root, "go", "build", "-ldflags=-s -w", "-o", r.load, load)
 	return r
+}
+
+// buildProgram builds a program from testdata with the library of a commit, and returns its path.
+func buildProgram(t *testing.T, name, commit string) string {
+	source, err := filepath.Abs(filepath.Join("testdata", name, "main.go"))
+	must(t, err)
+	program := filepath.Join(t.TempDir(), name)
+	mustRun(t, sourceOf(t, commit), "go", "build", "-ldflags=-s -w", "-o", program, source)
+	return program
+}
+
+func sourceOf(t *testing.T, commit string) string {
+	if commit == checkout {
+		return "../.."
+	}
+	return checkOut(t, commit)
 }
 
 // checkOut returns a source tree of an earlier release, with the versions of raft and

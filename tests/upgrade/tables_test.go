@@ -10,7 +10,6 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -32,10 +31,7 @@ func must(t *testing.T, err error) {
 
 // startProgram runs a program from testdata with the library of a commit, and returns a function that asks it.
 func startProgram(t *testing.T, db *replkv.DB, name, commit string) func(words ...any) string {
-	source, err := filepath.Abs(filepath.Join("testdata", name, "main.go"))
-	must(t, err)
-	program := filepath.Join(t.TempDir(), name)
-	mustRun(t, checkOut(t, commit), "go", "build", "-o", program, source)
+	program := buildProgram(t, name, commit)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	srv := grpc.NewServer(replkv.ServerOptions()...)
