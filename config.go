@@ -135,16 +135,17 @@ type Config struct {
 	// must have a host name or IP address and a numeric port. With Dial, both parts may consist of
 	// letters, digits and the characters _ . / @ + -.
 	//
-	// Neither part may begin with - or +. The form is checked whenever an address enters the table of members. An address that
-	// is already there stays valid.
+	// Neither the host nor the port may begin with - or +. These rules are checked whenever an address enters the table of
+	// members. An address that is already there stays valid.
 	Addr string
 	// The store serves its peers on Listener, or on Listen, a host:port address. If neither is set,
 	// the application must mount the peer service on its own gRPC server with RegisterPeer (but see Peers
 	// and Secret). The store closes Listener, even if Open fails.
 	//
-	// With Peers or Secret, the default is the member's own address if that has an IP address or localhost. With a host name,
-	// it is all interfaces, or with InsecurePeers only the address that the name resolves to. If the machine does not have the
-	// address yet, a member that has run before or has Voters keeps trying to listen.
+	// If Peers or Secret makes the store listen by itself, it uses the member's address if that has an IP address or
+	// localhost. With a host name, it listens on all interfaces, or with InsecurePeers only on the address that the name
+	// resolves to. If the machine does not have the address yet, a member that has run before or has Voters keeps trying to
+	// listen.
 	Listen   string
 	Listener net.Listener
 	// Dial opens connections to peers. TCP is the default.
@@ -234,9 +235,9 @@ type Config struct {
 	// only a leader that has it counts. If a clock has gone back by more than 10 s, the leader logs a warning and counts no
 	// downtime. Default false: only time with a leader counts. See docs/usage.md.
 	//
-	// In a cluster, those keys are gone once Ready has returned. In a single store, no call sees them, but call Ready first if
-	// you expect more than 50,000, because other calls wait at most RequestTimeout. Local reads, a store that is full or
-	// damaged, and a Reader do not wait, and may show expired keys.
+	// In a cluster, keys that have expired during the downtime are gone once Ready has returned. In a single store, no call
+	// sees them, but call Ready first if you expect more than 50,000, because other calls wait at most RequestTimeout. Local
+	// reads, a store that is full or damaged, and a Reader do not wait, and may show expired keys.
 	//
 	// Some downtime never counts: the time for which the leader's machine is suspended, the age of a backup that is restored,
 	// and the time before the election of a leader that lacks this setting or is older than v0.5.0. If the last leader's clock
@@ -295,7 +296,8 @@ type Config struct {
 	// After that, the member stops so that another member can become the leader, and Err wraps
 	// raftlog.ErrStalled. It must exceed the longest pause from which the disk recovers. Default 10 s.
 	//
-	// A disk that hangs only on reads does not stop its member. The calls return when their contexts end.
+	// A disk that hangs only on reads does not stop its member. Calls that wait for such a read return when their contexts
+	// end.
 	//
 	// Config.WriteDeadline includes the time for which a write to the disk waits for another write. So a disk whose syncs take
 	// more than a third of WriteDeadline can stop its member.
@@ -318,8 +320,8 @@ type Config struct {
 	// Without GOMEMLIMIT, it is 18 MiB in 128 MiB, 128 MiB in 512 MiB, and an eighth from 1 GiB on, up to 4 GiB.
 	// docs/sizing.md describes how much memory a member uses.
 	//
-	// In a small container, a value of 128 MiB also restores the full queue of watches. The log warns if the cache or the
-	// number of leases brings the member near a limit of memory.
+	// In a small container, the queues of watches shrink too. A CacheBytes of 128 MiB gives them their full size. The log
+	// warns if the cache or the number of leases brings the member near a limit of memory.
 	CacheBytes int64
 	// SnapshotLogBytes is how large the log grows before a snapshot truncates it. This limits how much
 	// a restart has to replay. Default 64 MiB, or a 32nd of the disk if that is less.

@@ -338,9 +338,9 @@ var ErrNoSuccessor = membership.ErrNoSuccessor
 // stopping would otherwise lose the quorum, or for 25 s without a deadline. It returns ErrNoSuccessor if
 // either wait fails, or if it cannot confirm in time that the others keep their quorum.
 //
-// With RestoreEmpty, Shutdown should return an error if the other members need this member's vote for their quorum. It can
-// wrongly return nil if this member knows no leader, and the others take more than 0.5 s to answer. In a very busy
-// process, Shutdown without a deadline can take about 33 s instead of 25 s. Give it a deadline.
+// With RestoreEmpty, Shutdown can wrongly return nil although the others need this member for their quorum. That happens if
+// this member knows no leader, and the others take more than 0.5 s to answer. In a very busy process, Shutdown without a
+// deadline can take about 33 s instead of 25 s. Give it a deadline.
 func (db *DB) Shutdown(ctx context.Context) error {
 	db.group.Stop()
 	db.session.Close()

@@ -106,9 +106,9 @@ func AsSpare() MemberOption { return kv.AsSpare() }
 // ErrUnsafeChange if a member runs an older release, or has not answered when ctx is done. See
 // docs/upgrading.md.
 //
-// A new cluster begins at format 1, and raises it to the newest one that all initial members know once they all run. Calls
-// that need that format wait until then. If a member runs a release of format 1 before that, the cluster stays at format
-// 1.
+// A cluster that starts without data needs no Upgrade. It begins at format 1. Once all initial members run, it raises its
+// format to the newest one that they all know. Calls that need that format wait until then. If a member runs a release of
+// format 1 before that, the cluster stays at format 1.
 func (db *DB) Upgrade(ctx context.Context) error {
 	if err := db.calls.Check(ctx); err != nil {
 		return db.calls.Wrap("Upgrade", OutcomeNotDone, err)

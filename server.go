@@ -212,7 +212,7 @@ func (db *DB) RegisterClient(s grpc.ServiceRegistrar, opts ...ServiceOption) err
 // The service refuses callers that present the certificate of a removed member, until another
 // operator adds that member again. This needs format 2 at the time of the removal.
 //
-// A certificate that also names a current member is accepted.
+// A removed member's certificate is still accepted if it also names a current member.
 func (db *DB) RegisterAdmin(s grpc.ServiceRegistrar, opts ...ServiceOption) error {
 	o := db.serviceOptions(opts)
 	authorize := o.Authorize

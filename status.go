@@ -85,9 +85,9 @@ type Status struct {
 	// election timeouts. A call takes a few such waits; see docs/sizing.md.
 	//
 	// A call through package client takes about twice as many waits, and a cached Get in a single store none. The log warns if
-	// the wait stays above a sixteenth of ElectionTimeout. Deadlines, TTLs and MaxStaleness do not adapt to it. At 0.3 s,
-	// moving a vote takes 20 s. A client's first call, its Updates with several reads, and Updates of one key from several
-	// members then come close to RequestTimeout.
+	// the wait stays above a sixteenth of ElectionTimeout. Deadlines, TTLs and MaxStaleness do not grow with the wait. At a
+	// wait of 0.3 s, moving a vote takes 20 s. A client's first call, its Updates with several reads, and Updates of one key
+	// from several members then come close to RequestTimeout.
 	ProcessorWait time.Duration
 	// ExpiryDelay is how long the most overdue lease or key with a TTL has waited for its deletion. It is 0 on a follower.
 	ExpiryDelay time.Duration

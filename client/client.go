@@ -49,7 +49,7 @@ var (
 //
 // If a call of package client times out while its member has no leader, the error reports only the timeout, and not the
 // missing leader. Status, and the command replkv, give the reason. With several endpoints, package client allows 2 s to
-// establish each connection. Servers with ServerOptions allow 10 s for a handshake.
+// establish each connection. Servers with replkv.ServerOptions allow 10 s for a handshake.
 func Dial(cfg Config) (*Client, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {

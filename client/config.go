@@ -39,14 +39,13 @@ type Config struct {
 	//
 	// If it is the path of a file, or a placeholder such as ${NAME}, Dial warns through slog.Default.
 	//
-	// It may list several credentials, separated by commas or line ends. Of those that were issued with a secret that the
-	// member has, the client uses only the one that expires last, so their rights do not add up. Remove one that is locked
-	// out.
+	// Separate several credentials by commas or line ends. Their rights do not add up. Remove a credential that is locked out,
+	// or the client may keep choosing it.
 	//
-	// A Mirror or a queue's worker ends if no endpoint accepts the credential, and either a majority has refused it, or one
-	// has and it has expired by the client's clock. After fewer refusals it keeps retrying, because a member may be in another
-	// step of replacing the secret. kv.HTTPStatus returns 503 for a refused credential, because your service's callers are not
-	// at fault.
+	// A Mirror or a queue's worker ends if no endpoint accepts the credential, and a majority has refused it. One refusal is
+	// enough if the credential has expired by the client's clock. After fewer refusals, the Mirror or worker keeps retrying,
+	// because a member may be in another step of replacing the secret. kv.HTTPStatus returns 503 for a refused credential,
+	// because your service's callers are not at fault.
 	Secret string
 	// Insecure disables encryption. Exactly one of TLS, Secret and Insecure is required.
 	Insecure bool

@@ -196,7 +196,8 @@ func IsEncrypted(value []byte) bool { return sealed.Is(value) }
 // Codec returns a codec for tables and queues that encrypts the output of inner. If inner is nil, it uses their default, JSON.
 //
 // Do not write a codec that calls Decrypt itself, because every value that it cannot decode would look like a wrong key. A
-// process with the wrong keys removes no index rows of existing records, and uses up no attempts of jobs.
+// process with the wrong keys removes no index rows of existing records. It uses up no attempts of jobs, as long as their
+// functions return or wrap ErrWrongKey or ErrNotEncrypted.
 func (c *Cipher) Codec(inner kv.Codec) kv.Codec {
 	if inner == nil {
 		inner = jsonvalue.Codec{}

@@ -21,11 +21,13 @@ import (
 // it drops that index again, and returns a *UniqueError. If a record cannot be decoded, no new index becomes
 // ready. Verify lists all these records.
 //
-// A writer that does not declare an index leaves a record's old rows behind. To find them, Build reads the whole index and
-// its records once. It does not add the records that are marked while it runs.
+// A writer that does not declare an index only marks each record that it writes, and leaves the record's old index rows
+// behind. To find those rows, Build reads the whole index and its records once. It does not add the records that are marked
+// while it runs.
 //
-// Clear also removes the copies of v0.5.0, and writing or deleting a record removes its own, though not always within an
-// Update. On a full disk, or without permission to write IndexPrefix, copies may stay without an error.
+// Clear also removes the copies of records that v0.5.0 has kept. Writing or deleting a record removes its own copy, though
+// not always within an Update. On a full disk, or without permission to write IndexPrefix, copies may stay without an
+// error.
 func (t IndexedTable[T]) Build(ctx context.Context) error { return t.build(ctx, false) }
 
 // Rebuild is like Build, but also repairs the indexes that are ready. It writes only the rows that

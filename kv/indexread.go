@@ -28,8 +28,8 @@ func firstEntry[T any](entries iter.Seq2[Entry[T], error]) (Entry[T], error) {
 // record appears once for each of its values in r. Find reads at one revision, like Scan, and accepts
 // the same options except KeysOnly. A record that cannot be decoded comes with ErrUndecodable, and the loop may go on.
 //
-// Such a record keeps its values in unique indexes. A lookup misses it if a writer that does not declare the index has
-// marked it.
+// A record that cannot be decoded keeps its values in unique indexes. A lookup misses it if a program that does not declare
+// the index has written it.
 func (t IndexedTable[T]) Find(ctx context.Context, index string, r Range, opts ...ScanOption) iter.Seq2[Entry[T], error] {
 	return func(yield func(Entry[T], error) bool) {
 		s, err := t.search(ctx, index, r, opts)
@@ -45,9 +45,9 @@ func (t IndexedTable[T]) Find(ctx context.Context, index string, r Range, opts .
 // Count returns the number of values in r that an index has. It reads the index rows but not the
 // records, so it also counts rows that Rebuild would remove.
 //
-// While the index lags, Count reads the records too. It is too high until the next Rebuild after a record that could not
-// be decoded was replaced or deleted, and in rare cases after a Build of v0.5.0 or older has run beside a newer release
-// that does not declare the index.
+// While the index lags behind a writer that does not declare it, Count reads the records too. If you replace or delete a
+// record that cannot be decoded, the count is too high until the next Rebuild. In rare cases, that also happens after a
+// Build of v0.5.0 or older has run beside a newer release that does not declare the index.
 func (t IndexedTable[T]) Count(ctx context.Context, index string, r Range, opts ...ReadOption) (int64, error) {
 	var scan []ScanOption
 	for _, opt := range opts {

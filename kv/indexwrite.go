@@ -36,8 +36,8 @@ func (t IndexedTable[T]) Set(ctx context.Context, key string, value T, opts ...S
 
 // Delete deletes key and its index rows. If these cannot be worked out, or are too many for a transaction, it leaves them to Rebuild.
 //
-// While the quota is exceeded, a release that does not declare every index can delete only marked records, and no index
-// can be dropped.
+// While the quota is exceeded, no index can be dropped. A program that does not declare every index can then delete only
+// records that are already marked as missing from those indexes; see docs/indexes.md.
 func (t IndexedTable[T]) Delete(ctx context.Context, key string, opts ...DeleteOption) (DeleteResult, error) {
 	var o DeleteOptions
 	for _, opt := range opts {

@@ -104,10 +104,13 @@ func KeepLease() SetOption { return setOption(func(o *SetOptions) { o.KeepLease 
 // downtime. If a deadline matters, set replkv.Config.WallClockTTL, or store the deadline in the value
 // and check it.
 //
-// Many keys that expire together take a while to delete. Leases from Grant do not wait for them, and neither do keys whose
-// TTL is at most half or at least twice as long. While expiry is behind, it slows the writers, and deletes keys faster
-// than they create them. But deleting a key can take ten times as long as loading it in bulk, so keys that were loaded at
-// full speed for a minute can end ten minutes late.
+// Many keys that expire together take a while to delete. Leases from Grant do not wait for them. From format 5 on, neither
+// do keys whose TTL is at most half or at least twice as long. While expiry is behind, it slows the writers, and deletes
+// keys faster than they create them. But deleting a key can take ten times as long as loading it in bulk, so keys that were
+// loaded at full speed for a minute can end ten minutes late.
+//
+// In format 5, a slow write or keep-alive of a key with a TTL also delays other keys with a similar TTL. They may end later
+// by as much as that call took, but by at most 30 s. The effect lasts for up to twice their TTL.
 func TTL(d time.Duration) SetOption {
 	if d == 0 {
 		d = -1 // 0 would mean that the key does not expire

@@ -78,7 +78,10 @@ func MemberOptionsOf(opts []MemberOption) (o MemberOptions) {
 //
 // A new member begins as a non-voter, and receives the data. It becomes a voter only after it has kept up with the leader
 // for two election timeouts, so that writes do not have to wait for it. A member with damage or a nearly full disk is not
-// promoted, and does not get the leadership (internals/integrity.md).
+// promoted, and does not get the leadership (docs/internals/integrity.md).
+//
+// To replace a member, add the new one before you remove the old one, so that the cluster never tolerates fewer failures
+// than before.
 //
 // A change returns ErrInvalidArgument for a malformed ID or address, ErrMemberNotFound for an unknown ID, and
 // ErrInvalidConfig if the store has no Addr. ErrStaleIdentity, ErrRemoved and ErrWrongCluster mean that the cluster does

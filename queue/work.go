@@ -30,9 +30,10 @@ import (
 // takes up to a few seconds more to store their results. During an outage, it also waits for the end of Drain or of
 // its lease, whichever comes first. The error is never nil.
 //
-// An attempt that returns kv.ErrQuota does not count either. One that wraps ErrPermanent or encrypt.ErrChanged counts even
-// with the wrong keys. After an outage, Work waits for LeaseTTL before it takes over the jobs of other workers, so that
-// they have time to reconnect. If the quota leaves no space for a long error text, only its first 32 bytes are kept.
+// An attempt that returns kv.ErrQuota does not count towards MaxAttempts. An attempt with the wrong keys does count if its
+// error also wraps ErrPermanent or encrypt.ErrChanged. After an outage, Work waits for LeaseTTL before it takes over the
+// jobs of other workers, so that they have time to reconnect. If the quota leaves no space for a long error text, only its
+// first 32 bytes are kept.
 //
 // Workers that compete choose at random among the oldest few hundred jobs. Idle workers take turns, so if nearly all
 // workers are busy, a job can wait up to a second longer. A remote worker must be allowed to read and write Prefix, and to

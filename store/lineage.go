@@ -50,8 +50,8 @@ const termVersion = 1
 // identified by its first command.
 //
 // The state keeps a table of terms, because the log and the history are too short to prove that one state contains another.
-// It does if both know the same first command of the other's last term, and that term has reached the other's revision
-// here.
+// State A contains state B if both know the same first command of B's last term, and that term has reached B's revision in
+// A.
 type termMark struct {
 	term     uint64
 	first    [16]byte // hash of the first command's entry

@@ -40,7 +40,7 @@ func prompt[M proto.Message](m M) M {
 
 // promptIfBusy pads a message only if gRPC's yield would take long. m may be a nil pointer.
 //
-// Traffic costs money, so messages for which no commit waits are not padded otherwise.
+// Traffic costs money, so messages for which no commit waits are padded only in a busy process.
 func promptIfBusy[M proto.Message](m M) M {
 	if busy.Now() && m.ProtoReflect().IsValid() {
 		prompt(m)

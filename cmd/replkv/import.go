@@ -51,10 +51,11 @@ At a bad line, import stops and names it. Everything before that line is written
 It is safe to repeat import after any error.
 
 A key is attached to an existing lease only if the export is from the same cluster, or if the key has
-that lease already. That lease keeps its own remaining time. A key with a TTL gets a lease as from Grant,
-with a notice, in three cases: the export lacks "leaseKind" because it is older than v0.6.0, the
-cluster's format is below 5, or the whole TTL is above 30 days and the server does not allow that. Such a
-lease ignores --wall-clock-ttl, and counts towards the limit of leases. The same holds for copy.
+that lease already. That lease keeps its own remaining time. In three cases, import prints a notice and
+gives a key with a TTL an ordinary lease from Grant: the export lacks "leaseKind" because it is older
+than v0.6.0, the cluster's format is below 5, or the whole TTL is above 30 days and the server does not
+allow that. Such a lease ignores --wall-clock-ttl, and counts towards the limit of leases. The same holds
+for copy.
 
 With more than 100,000 leases, export, import and copy keep a list in $TMPDIR, which takes at least 32
 MiB, and up to about 100 bytes for each lease. If they cannot write that file, they use memory.

@@ -39,8 +39,9 @@ trust a member that uses NEW, and the first secret signs the certificate of --pe
 
 Each range of a call must lie within one prefix, in both branches of a transaction. status, check, member
 ls and Client.Sync need --status. A credential cannot list all leases, or get a TTL above 30 days. It can
-end or renew a lease only if it may write all keys of that lease, whose ID every reader of these keys
-knows. It can end a lease only if bit 19 of the ID is set, because IDs without that bit can be guessed.
+end or renew a lease only if it may write all keys of that lease. Only its ID protects a lease without
+keys, and every reader of a key that was attached to it knows that ID. A credential can end a lease only
+if bit 19 of the ID is set, because older releases chose IDs without that bit that can be guessed.
 Grant sets the bit, and a client that generates its own IDs must set it too.
 
 With a credential that has expired or is refused, commands exit with 3, or with 6 if a write may have

@@ -72,11 +72,11 @@ The flags can also be in a file for --config, which restore and recover read as 
   secret-file = /etc/replkv/cluster.secret
 
 The default directory is replkv-data/ID. Without --id, the ID can change between two starts, for example
-if it is a container's host name. So before serve creates a directory, it looks at the others in
+if it is a container's host name. So without --id, before serve creates a directory, it looks at those in
 replkv-data, except those that are in use or belong to other members in --peers. If it finds just one
 with the same token, it uses that directory and its ID: a cluster's member with --join and --voters, or a
-single store without --join and --peers. If it finds anything else, it asks for --dir. With --dir alone,
-serve refuses a cluster's member, unless that member has the default ID, 1.
+single store without --join and --peers. If it finds none, it creates a directory. Otherwise it asks for
+--dir. With --dir alone, serve refuses a cluster's member, unless that member has the default ID, 1.
 
 With a secret, serve offers neither gRPC's health service nor gRPC reflection. To probe such a member,
 use the HTTP probes at the address of --metrics. Clients that have the secret may create leases with a

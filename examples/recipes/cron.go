@@ -13,9 +13,9 @@ import (
 // runs the task while the others wait. If that member dies, the next one runs the task. Once returns
 // ErrTooOld if the task was due so long ago that it cannot tell whether it has run.
 //
-// If a write is refused, Once returns the error. If that write was the lock's, the task has not run in this call. If it
-// was that of done, the task has run, and every further call that gets the lock runs it again, until one can set done. So
-// Once means at least once, provided that you repeat a call that fails.
+// If a write is refused, Once returns the error. If Once could not take the lock, the task has not run in this call. If it
+// could not set the key done, the task has run, and runs again in each further call until that key is set. So Once means at
+// least once, provided that you repeat a call that fails.
 func Once(ctx context.Context, db replkv.KV, s *concurrency.Session, task string, due time.Time, run func(context.Context) error) error {
 	done := "cron/" + task + "/" + due.UTC().Format(time.RFC3339)
 	return concurrency.NewMutex(s, "locks/"+task).Do(ctx, func(ctx context.Context, _ concurrency.Token) error {

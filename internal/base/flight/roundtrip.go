@@ -16,7 +16,7 @@ const (
 // shortest of the recent ones come closest, because the others have also waited for a processor or in a
 // queue. The zero value is ready to use, and it is safe for concurrent use.
 //
-// The latency of writes cannot serve, because it would make a slow disk look like a long link.
+// The estimate does not use the latency of writes, because that would make a slow disk look like a long link.
 type RoundTrip struct {
 	mu                sync.Mutex // guards the fields below
 	current, previous period

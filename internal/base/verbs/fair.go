@@ -16,7 +16,7 @@ import (
 // them has committed. Members cannot wait for each other in a circle, because a member only waits
 // for those whose latest commit is older than its own.
 //
-// It is not enough to wait for one of them, because the nearer follower would then starve the other.
+// It is not enough to wait for just one of the other members, because the nearer follower would then starve the other.
 
 const (
 	// courtesy limits how long a member waits for other members to commit.

@@ -10,7 +10,8 @@ import (
 
 // This file has the queue in which Updates wait for a turn.
 //
-// An Update keeps its place until it returns. If all left a long queue, each commit would cost a run of each of them.
+// An Update keeps its place until it returns. If the Updates in a long queue gave up their places, each commit would make
+// all of them run again.
 
 // patience is how long an Update waits before it runs once out of turn, because it may not conflict with those before it.
 // It also limits how long one Update holds up the queue. That Update may be slow, or may have called one that waits.

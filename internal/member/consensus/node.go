@@ -136,8 +136,9 @@ func (n *Node) Start(m Machine, v Voter, o Observer) error {
 	c.LocalID = raft.ServerID(n.cfg.ID)
 	usual := n.timing().Usual()
 	c.HeartbeatTimeout, c.ElectionTimeout = usual.Heartbeat, usual.Election
-	// A leader that gets no answers waits as long as its followers do. The lease is a nanosecond shorter
-	// because lookForLeader shortens HeartbeatTimeout by that much, and raft refuses a longer lease.
+	// A leader that gets no answers waits as long as its followers do. raft's default is half that time, with which a short
+	// pause of the machine would cause an election. The lease is a nanosecond shorter because lookForLeader shortens
+	// HeartbeatTimeout by that much, and raft refuses a longer lease.
 	c.LeaderLeaseTimeout = c.HeartbeatTimeout - time.Nanosecond
 	n.lease = c.LeaderLeaseTimeout
 	// SendCommit normally tells idle followers of a commit, so raft rarely has to. But with a longer

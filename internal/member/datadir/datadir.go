@@ -8,9 +8,9 @@
 //
 // # A full disk
 //
-// Open warns below 48 MiB, because a file system takes a part of the smallest supported disk for itself. Shortly before
-// the disk counts as full, the log frees its unused files, and the entries that no reachable follower needs. A follower
-// that is down then needs the whole state, which may fit only after data has been deleted.
+// The smallest supported disk has 64 MiB. Open warns only below 48 MiB, because the file system takes a part for itself.
+// Shortly before the disk counts as full, the log frees its unused files, and the entries that no reachable follower needs.
+// A follower that is down then needs the whole state, which may fit only after data has been deleted.
 //
 // If other programs fill the disk, Open removes the ballast, the unused files of the log and temporary files. It never
 // deletes a state or a log that was kept after a repair or set aside as damaged. The ballast has 8 MiB plus a quarter of

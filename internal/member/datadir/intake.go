@@ -43,8 +43,8 @@ type intake struct {
 // The log leaves as much free as Open wants, so that the ballast outlasts restarts. It may take more while that brings the
 // repair nearer: a fetched state needs the entries up to its index, and a damaged one needs them for its comparison.
 //
-// The first margin is a tenth of the disk and of its inodes, but at most 128 MiB and 32 inodes. The second is a twentieth
-// of the disk, but at most 16 MiB, and half as many inodes.
+// So the log usually leaves a tenth of the disk and of its inodes, but at most 128 MiB and 32 inodes. For a repair, it
+// leaves a twentieth of the disk, but at most 16 MiB, and half as many inodes.
 func (r Room) lacks(grade condition.Grade, fetched bool, o offer) disk.Resource {
 	bytes, inodes := r.Ballast, r.Inodes.Ballast
 	if fetched || o.state || grade.MayApply() {

@@ -69,9 +69,9 @@ func (s *discovery) join(addrs []string, unclear error) {
 		case g.cfg.Ctx.Err() != nil:
 			return
 		case errors.Is(err, kv.ErrStaleIdentity) && waits:
-			// The member has lost its disk and was started as usual. It joins once an operator has removed it.
-			// Each attempt costs the cluster a log entry.
-			// A list is meant to stay, so a supervisor may start the member before then. With Join, the member stops instead.
+			// The member has lost its disk and was started as usual. It joins once an operator has removed it. Each attempt costs
+			// the cluster a log entry. Peers stays in the configuration, so a supervisor may start the member before that removal.
+			// With Join, the member stops instead.
 			g.cfg.Failing.Report(notJoined, err)
 			s.notAdmitted(err)
 			wait.Pause(g.cfg.Ctx, nil, g.takes(timeouts.JoinAgain))

@@ -91,7 +91,7 @@ func nextMove(table kv.Membership, m kv.Member, reported func(id string) (addr s
 // placeholder returns the address under which a member is listed between giving up its old address
 // and getting its new one.
 //
-// Members that have swapped addresses need it, because raft lists no address twice.
+// Members that have swapped addresses need such a placeholder, because raft lists no address twice.
 func placeholder(id string) string { return id + ".moving.invalid:1" }
 
 // checkConfirmed returns kv.ErrUnsafeChange if a member does not know a format, and notYet if one has not answered.

@@ -20,15 +20,15 @@
 // deletion may wait for up to three seconds. A remote client's other writes, such as the release of a lock, wait behind
 // it. A client's batch waits until there is room for all of it, so smaller writes can overtake it until its deadline.
 //
-// As long as the other running voters form a majority, deletions disregard three kinds of members, which may then stop.
-// The first has no room at all. The second is a follower that has had less than about 2.5 MiB free for ten minutes. The
-// third is any follower, if the leader is not full and the other voters each have at least 128 MiB free, and twice their
-// reserve. A follower with plenty of room does not know of full disks if it has had no call since they filled up, and
-// neither does a member of v0.4.0 or earlier.
+// As long as the other running voters form a majority, deletions disregard three kinds of members, which may then stop. The
+// first has no room at all. The second is a follower that has had less than about 2.5 MiB free for ten minutes. The third
+// is any follower, if the leader is not full and the other voters each have at least 128 MiB free, and twice their reserve.
+// A follower with plenty of room does not know of full disks if it has had no call since they filled up, and neither does a
+// member of v0.4.0 or earlier. A large DeleteRange through such a member can therefore stop the full ones.
 //
-// Keep-alives of keys with a TTL take at least 10 ms. They wait while less than about 4 MiB plus a sixteenth of the
-// reserve is free. The leader judges that by the size of its own disk, so a follower with a much smaller one makes them
-// wait too soon. A key does not expire while its keep-alive waits, unless the leader changes or restarts.
+// On a full disk, keep-alives of keys with a TTL take at least 10 ms. They wait while less than about 4 MiB plus a
+// sixteenth of the reserve is free. The leader judges that by the size of its own disk, so a follower with a much smaller
+// one makes them wait too soon. A key does not expire while its keep-alive waits, unless the leader changes or restarts.
 package quota
 
 import (

@@ -152,6 +152,8 @@ func (e *PruneInput) neededObjects() map[string]bool {
 
 // prunedTogether returns tip and those of its ancestors to which its leader applies the retention, newest first. An element
 // is nil for a historical timeline whose objects have not been listed.
+//
+// These timelines are pruned together, because a deleted timeline between two others would look like a fork.
 func (e *PruneInput) prunedTogether(tip *TimelineObjects) []*TimelineObjects {
 	meta, ancestors, child := e.Catalog.Metadata, []*TimelineObjects{tip}, tip.Name
 	for _, o := range meta.Ancestry(tip.Name) {

@@ -20,8 +20,9 @@ import (
 // A merge can copy many gigabytes. So it goes through the keys in steps, stores its progress with each batch, and frees the
 // files of the input runs as it goes. At most one merge is in progress at a time.
 //
-// It frees the inputs after 16 MiB for each of them, so it needs at most about 700 MB however large they are. It leaves out
-// a change only if the index has a later one, and never more changes than the segments have counted as obsolete.
+// A merge frees what it has copied whenever that reaches 16 MiB times the number of input runs. So it needs at most about
+// 700 MB, however large the runs are. It leaves out a change only if the index has a later one, and never more changes than
+// the segments have counted as obsolete.
 
 // mergeProgress is the position and the counters of the merge of sorted runs that is in progress. It is stored, so that the
 // merge resumes after a restart.
