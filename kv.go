@@ -125,7 +125,7 @@ type (
 	Tx = kv.Tx
 	// Table stores values of a single Go type under keys with a common prefix.
 	// See [kv.Table], and its methods [kv.Table.At], [kv.Table.Count], [kv.Table.Decode], [kv.Table.Delete], [kv.Table.Get],
-	// [kv.Table.In], [kv.Table.Mirror], [kv.Table.OpenMirror], [kv.Table.Page], [kv.Table.Scan], [kv.Table.Set], [kv.Table.SetOp],
+	// [kv.Table.In], [kv.Table.Migrate], [kv.Table.Mirror], [kv.Table.OpenMirror], [kv.Table.Page], [kv.Table.Scan], [kv.Table.Set], [kv.Table.SetOp],
 	// [kv.Table.Watch] and [kv.Table.WatchSnapshot].
 	Table[T any] = kv.Table[T]
 	// ListEntry is a key, or a group of keys, that List has found.
@@ -152,7 +152,7 @@ type (
 	// IndexedTable is a Table whose records can also be found by their contents.
 	// See [kv.IndexedTable], and its methods [kv.IndexedTable.At], [kv.IndexedTable.Build], [kv.IndexedTable.BulkWriter],
 	// [kv.IndexedTable.Clear], [kv.IndexedTable.Count], [kv.IndexedTable.Delete], [kv.IndexedTable.DropIndex], [kv.IndexedTable.Find],
-	// [kv.IndexedTable.Get], [kv.IndexedTable.In], [kv.IndexedTable.Lookup], [kv.IndexedTable.Page], [kv.IndexedTable.Rebuild],
+	// [kv.IndexedTable.Get], [kv.IndexedTable.In], [kv.IndexedTable.Lookup], [kv.IndexedTable.Migrate], [kv.IndexedTable.Page], [kv.IndexedTable.Rebuild],
 	// [kv.IndexedTable.Scan], [kv.IndexedTable.Set], [kv.IndexedTable.Verify] and [kv.IndexedTable.Watch].
 	IndexedTable[T any] = kv.IndexedTable[T]
 	// Index declares an index of an IndexedTable.
