@@ -13,7 +13,8 @@ type itemWalk = walk.Walk[Item, Range, Revision]
 func newWalk(ctx context.Context, s KV, r Range, opts ...ScanOption) *itemWalk {
 	return &itemWalk{
 		Scan: func(r Range, at *Revision, limit int) iter.Seq2[Item, error] {
-			return s.Scan(ctx, r, append([]ScanOption{Limit(limit), AtLeast(*at), AtRevision(*at), ReadAt(at)}, opts...)...)
+			// AtLeast would be refused if s adds Local or MaxStaleness.
+			return s.Scan(ctx, r, append([]ScanOption{Limit(limit), AtRevision(*at), ReadAt(at)}, opts...)...)
 		},
 		Describe:  func(item Item) (string, []byte, Revision) { return item.Key, item.Value, item.CreateRevision },
 		Compacted: ErrCompacted,

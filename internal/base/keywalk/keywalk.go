@@ -13,7 +13,8 @@ import (
 func New(ctx context.Context, s kv.KV, r kv.Range) *walk.Walk[kv.Item, kv.Range, kv.Revision] {
 	return &walk.Walk[kv.Item, kv.Range, kv.Revision]{
 		Scan: func(r kv.Range, at *kv.Revision, limit int) iter.Seq2[kv.Item, error] {
-			return s.Scan(ctx, r, kv.KeysOnly(), kv.Limit(limit), kv.AtLeast(*at), kv.AtRevision(*at), kv.ReadAt(at))
+			// AtLeast would be refused if s adds Local or MaxStaleness.
+			return s.Scan(ctx, r, kv.KeysOnly(), kv.Limit(limit), kv.AtRevision(*at), kv.ReadAt(at))
 		},
 		Describe:  func(item kv.Item) (string, []byte, kv.Revision) { return item.Key, nil, item.CreateRevision },
 		Compacted: kv.ErrCompacted,
