@@ -120,3 +120,20 @@ func TestUpdateFitsTheSameLimit(t *testing.T) {
 		wantCleanIndex(t, db)
 	})
 }
+
+// TestWriteOfAMarkedRecordFitsTheSameLimit allows Set and Delete the size that they have in v0.5.0.
+func TestWriteOfAMarkedRecordFitsTheSameLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tags := strings.Fields("a b c d e f g h i j")
+		limit := len(tags) + 6 // the list, the tripwire, and two steps each for the record and the undeclared index
+		db := replkvtest.NewCluster(t, 1, replkvtest.WithConfig(func(_ int, c *replkv.Config) { c.MaxTxnOps = limit })).DB(0)
+		must(t, users(db, byAge, byTag).Build(t.Context()))
+		table := users(db, byTag)
+		put(t, table, "0", user{})
+		put(t, table, "0", user{Tags: tags})
+		must(t, errOnly(table.Delete(t.Context(), "0")))
+		if n, err := table.Count(t.Context(), "tag", kv.All()); n != 0 || err != nil {
+			t.Errorf("Count of an empty table is %d: %v", n, err)
+		}
+	})
+}

@@ -96,7 +96,12 @@ func (t IndexedTable[T]) abandonRows(tx *Tx, name string, old Item, room deletio
 	if room == noRoom { // a copy without a mark is rare, and each further key counts against MaxTxnOps
 		return nil
 	}
-	return tx.Delete(t.stalePrefix(name) + old.Key)
+	// Only a write of the record creates a copy, so tx need not spend a step on its absence.
+	stale, err := optional(snapshotTx{&tx.ReadTx}.Get(t.stalePrefix(name) + old.Key))
+	if err != nil || stale.Key == "" {
+		return err
+	}
+	return tx.Delete(stale.Key)
 }
 
 // lag prepares an index for marks.
