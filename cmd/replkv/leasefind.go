@@ -162,7 +162,11 @@ func (r *remoteLeases) find(ctx context.Context, ids []kv.LeaseID) ([]leasemove.
 	}
 	if int64(len(missing)) <= r.singles {
 		r.singles -= int64(len(missing))
-		return infos, r.lookUp(ctx, missing)
+		err := r.lookUp(ctx, missing)
+		if errors.Is(err, kv.ErrPermissionDenied) && r.list(ctx) == nil { // an application may allow only the list
+			return r.find(ctx, ids)
+		}
+		return infos, err
 	}
 	if err := r.list(ctx); err != nil {
 		return nil, err

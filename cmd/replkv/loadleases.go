@@ -84,7 +84,7 @@ func (l *loader) prepare(ctx context.Context, p *pageLease, r record) (err error
 	case p.id != 0 && (p.until == 0 || time.Since(l.leases.began) < p.until):
 		return nil
 	case p.id != 0: // to ask is much cheaper than a refused batch
-		p.target, err = l.existing(ctx, p.id)
+		p.target, err = l.presumed(ctx, p.id)
 	case r.ttl == 0:
 		p.target, err = l.existing(ctx, r.lease)
 		if errors.Is(err, kv.ErrLeaseNotFound) && r.line > 0 {
@@ -106,6 +106,15 @@ func (l *loader) existing(ctx context.Context, id kv.LeaseID) (target, error) {
 	return target{id, asked + info.Remaining}, err
 }
 
+// presumed is like existing, but accepts a lease that the caller may not look up. Attaching a key does not need that right.
+func (l *loader) presumed(ctx context.Context, id kv.LeaseID) (target, error) {
+	found, err := l.existing(ctx, id)
+	if errors.Is(err, kv.ErrPermissionDenied) {
+		return target{id: id}, nil
+	}
+	return found, err
+}
+
 // choose finds or creates the lease for r. Clusters choose their IDs independently, so a key shares an existing lease
 // only if it is from this cluster, or has that lease already.
 func (l *loader) choose(ctx context.Context, p *pageLease, r record) (err error) {
@@ -120,11 +129,7 @@ func (l *loader) choose(ctx context.Context, p *pageLease, r record) (err error)
 		return err
 	}
 	if id, _ := l.attached(ctx, p.keys, r); id != 0 || l.related || (r.origin != "" && r.origin == l.cluster) {
-		p.target, err = l.existing(ctx, cmp.Or(id, r.lease))
-		if errors.Is(err, kv.ErrPermissionDenied) { // attaching a key does not need that right
-			p.until = 0
-			return nil
-		}
+		p.target, err = l.presumed(ctx, cmp.Or(id, r.lease))
 		return err
 	}
 	p.target, err = l.create(ctx, r, r.substitute())
