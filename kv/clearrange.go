@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"cmp"
 	"context"
 	"errors"
 )
@@ -26,7 +27,9 @@ func ClearRange(ctx context.Context, s KV, r Range) (DeleteResult, error) {
 
 func clearRange(ctx context.Context, s KV, r Range) (total DeleteResult, err error) {
 	w := newWalk(ctx, s, r, KeysOnly())
-	var keys []string // listed, and not yet deleted
+	var keys []string     // listed, and not yet deleted
+	var listedAt Revision // of the first batch of w; 0 if s does not report it
+	var began Revision    // includes all writes before this call, even if the scans of s are stale
 	more := true
 	limit := firstClear // stays below each number of keys that the store has refused as too large
 	for n := limit; ; {
@@ -37,10 +40,14 @@ func clearRange(ctx context.Context, s KV, r Range) (total DeleteResult, err err
 			}
 			keys = append(keys, keysOf(batch.Items)...)
 			more = !batch.Last
+			listedAt = cmp.Or(listedAt, batch.At)
 		}
 		size := min(n, len(keys))
 		if size == 0 {
 			return total, nil
+		}
+		if began == 0 {
+			began, _ = freshRevision(ctx, s) // if this is refused, the revision of the first deletion takes its place
 		}
 		part := Between(keys[0], keys[size-1]+"\x00")
 		res, err := s.DeleteRange(ctx, part)
@@ -50,6 +57,14 @@ func clearRange(ctx context.Context, s KV, r Range) (total DeleteResult, err err
 			total.Revision = res.Revision
 			keys = keys[size:]
 			n = min(2*n, limit)
+			began = cmp.Or(began, res.Revision)
+			if listedAt != 0 && listedAt < began { // the list may lack keys that are older than this call
+				w.Rest = r
+				w.Began = began
+				keys = nil
+				listedAt = 0
+				more = true
+			}
 		case size > 1 && errors.Is(err, ErrTooLarge):
 			// New keys among the listed ones must not pass for a low limit. If Count fails, assume that there are none.
 			count, _ := s.Count(ctx, part)

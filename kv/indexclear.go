@@ -11,7 +11,7 @@ func (t IndexedTable[T]) Clear(ctx context.Context) error {
 	if err := t.validate(); err != nil {
 		return err
 	}
-	began, err := t.Store.Revision(ctx)
+	began, err := freshRevision(ctx, t.Store)
 	if err != nil {
 		return err
 	}

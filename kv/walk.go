@@ -23,6 +23,11 @@ func newWalk(ctx context.Context, s KV, r Range, opts ...ScanOption) *itemWalk {
 	}
 }
 
+// freshRevision returns the current revision, even if s adds Local or MaxStaleness to its reads.
+func freshRevision(ctx context.Context, s KV) (Revision, error) {
+	return s.Update(ctx, func(*Tx) error { return nil })
+}
+
 // batchKeys is the size of the batches of inBatches.
 const batchKeys = 250
 
