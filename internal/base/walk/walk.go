@@ -76,6 +76,9 @@ func (w *Walk[Item, R, Revision]) read(n int) (b Batch[Item, Revision], err erro
 				return b, nil
 			}
 		}
+		if empty && len(b.Items) > 0 && b.At != 0 && b.At < w.Began { // a stale read does not show where the range ends
+			return b, nil
+		}
 		b.Last = empty
 	}
 	return b, nil
