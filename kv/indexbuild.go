@@ -85,8 +85,9 @@ func (t IndexedTable[T]) buildOnce(ctx context.Context, all bool) error {
 		}
 		problem := cmp.Or(broken[x.Name], broken[""])
 		if problem == nil || x.Built {
-			if problem, err = t.complete(ctx, x); x.Built && !all && errors.Is(err, ErrQuota) {
-				err = nil // it can be read, and the program must be able to start in order to delete data
+			problem, err = t.complete(ctx, x)
+			if x.Built && !all && (errors.Is(err, ErrQuota) || errors.Is(err, ErrTooLarge)) {
+				err = nil // it can be read, and the program must be able to start, for example in order to delete data
 			}
 		}
 		first = cmp.Or(first, problem)
