@@ -74,7 +74,7 @@ func (t IndexedTable[T]) commitRecords(ctx context.Context, batch []*queued[bulk
 		return err
 	}
 	skipped := make([]bool, len(batch))
-	err = t.evenIfFull(ctx, func(room deletionRoom) error {
+	commit := func(room deletionRoom) error {
 		return updateMany(ctx, t.Store, len(batch), likely, func(tx *Tx) error {
 			indexes, err := t.maintained(tx)
 			for i := 0; i < len(writes) && err == nil; i++ {
@@ -85,6 +85,12 @@ func (t IndexedTable[T]) commitRecords(ctx context.Context, batch []*queued[bulk
 			}
 			return err
 		})
+	}
+	err = t.evenIfFull(ctx, func(room deletionRoom) error {
+		if len(writes) != 1 { // the pipeline divides a batch that is too large
+			return commit(room)
+		}
+		return t.evenIfCopied(ctx, writes[0], func() error { return commit(room) })
 	})
 	for i, q := range batch {
 		q.skipped = err == nil && skipped[i]

@@ -48,6 +48,25 @@ func (t IndexedTable[T]) replaceCopies(ctx context.Context, name string, copies 
 	return err
 }
 
+type staleCopy struct {
+	index string
+	item  Item
+}
+
+// evenIfCopied calls commit for w. While that is too large, it removes a copy of the record separately, which saves a step.
+func (t IndexedTable[T]) evenIfCopied(ctx context.Context, w *recordWrite[T], commit func() error) error {
+	for {
+		w.staleCopy = nil
+		err := commit()
+		if w.staleCopy == nil || !errors.Is(err, ErrTooLarge) || OutcomeOf(err) != OutcomeNotDone {
+			return err
+		}
+		if err := t.replaceCopies(ctx, w.staleCopy.index, []Item{w.staleCopy.item}); err != nil {
+			return withOutcome(err, OutcomeNotDone)
+		}
+	}
+}
+
 // deleteCopies deletes the copies of a record whose rows are left to Rebuild.
 func (t IndexedTable[T]) deleteCopies(tx *Tx, l *indexList, record string) error {
 	for _, x := range l.Indexes {

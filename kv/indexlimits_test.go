@@ -137,3 +137,36 @@ func TestWriteOfAMarkedRecordFitsTheSameLimit(t *testing.T) {
 		}
 	})
 }
+
+func TestWriteOfACopiedRecordFitsTheSameLimit(t *testing.T) {
+	tagged := user{Tags: strings.Fields("a b c d e f g h i j")}
+	type table = kv.IndexedTable[user]
+	for name, write := range map[string]func(context.Context, table) error{
+		"Set":    func(ctx context.Context, u table) error { return errOnly(u.Set(ctx, "0", tagged)) },
+		"Delete": func(ctx context.Context, u table) error { return errOnly(u.Delete(ctx, "0")) },
+		"BulkWriter": func(ctx context.Context, u table) error {
+			w := u.BulkWriter(ctx)
+			return errors.Join(w.Set("0", tagged), w.Flush())
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ctx := t.Context()
+				limit := replkvtest.WithConfig(func(_ int, c *replkv.Config) { c.MaxTxnOps = len(tagged.Tags) + 6 })
+				s := kv.Sub(replkvtest.NewCluster(t, 1, limit).DB(0), "tenant/")
+				put(t, users(s, byAge, byTag), "0", user{Email: "private", Age: 1})
+				old, err := s.Get(ctx, "users/0")
+				must(t, err)
+				put(t, users(s, byTag), "0", user{})
+				put(t, users(s, byTag), "0", tagged)
+				must(t, errOnly(s.Set(ctx, ageFlag+"0", old.Value)))
+				must(t, errOnly(s.Delete(ctx, ageFlag)))
+
+				must(t, write(ctx, users(s, byTag)))
+				wantNoValueWith(t, s, "private")
+				wantProblems(t, users(s, byTag))
+				wantCleanIndex(t, s)
+			})
+		})
+	}
+}

@@ -72,7 +72,7 @@ func (t IndexedTable[T]) mark(tx *Tx, l *indexList, x *listedIndex, w *recordWri
 		return err
 	}
 	if old.Key != "" {
-		if err := t.abandonRows(tx, x.Name, old, w.room); err != nil {
+		if err := t.abandonRows(tx, x.Name, old, w); err != nil {
 			return err
 		}
 	}
@@ -84,8 +84,8 @@ func (t IndexedTable[T]) mark(tx *Tx, l *indexList, x *listedIndex, w *recordWri
 }
 
 // abandonRows leaves the rows of old to a sweep.
-func (t IndexedTable[T]) abandonRows(tx *Tx, name string, old Item, room deletionRoom) error {
-	if room == noRoom {
+func (t IndexedTable[T]) abandonRows(tx *Tx, name string, old Item, w *recordWrite[T]) error {
+	if w.room == noRoom {
 		if mark, err := optional(tx.Get(t.markPrefix(name) + old.Key)); err != nil || mark.Key != "" {
 			return err
 		}
@@ -93,7 +93,7 @@ func (t IndexedTable[T]) abandonRows(tx *Tx, name string, old Item, room deletio
 	if err := tx.Set(t.sweepFlag(name), nil); err != nil {
 		return err
 	}
-	if room == noRoom { // a copy without a mark is rare, and each further key counts against MaxTxnOps
+	if w.room == noRoom { // a copy without a mark is rare, and each further key counts against MaxTxnOps
 		return nil
 	}
 	// Only a write of the record creates a copy, so tx need not spend a step on its absence.
@@ -101,6 +101,7 @@ func (t IndexedTable[T]) abandonRows(tx *Tx, name string, old Item, room deletio
 	if err != nil || stale.Key == "" {
 		return err
 	}
+	w.staleCopy = &staleCopy{index: name, item: stale}
 	return tx.Delete(stale.Key)
 }
 

@@ -69,8 +69,11 @@ func (t IndexedTable[T]) Delete(ctx context.Context, key string, opts ...DeleteO
 }
 
 func (t IndexedTable[T]) writeOne(ctx context.Context, op string, w *recordWrite[T]) (rev Revision, old Item, err error) {
-	rev, err = t.Store.Update(ctx, func(tx *Tx) error {
-		old, err = t.writeIn(tx, op, w)
+	err = t.evenIfCopied(ctx, w, func() error {
+		rev, err = t.Store.Update(ctx, func(tx *Tx) error {
+			old, err = t.writeIn(tx, op, w)
+			return err
+		})
 		return err
 	})
 	return rev, old, err
@@ -143,6 +146,7 @@ type recordWrite[T any] struct {
 
 	leaveRows bool // of the old record
 	room      deletionRoom
+	staleCopy *staleCopy // the last one that an attempt has met in an index that is not declared
 }
 
 func (w *recordWrite[T]) validate() error {
