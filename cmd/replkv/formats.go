@@ -1,12 +1,6 @@
 package main
 
-import "github.com/spf13/cobra"
-
-// formatsTopic returns the page "replkv help formats".
-func formatsTopic() *cobra.Command {
-	return &cobra.Command{Use: "formats", Short: "The accepted input, and how the output is quoted", Long: formatsHelp}
-}
-
+// formatsHelp is the part of the main help that applies to the input and output of all commands.
 const formatsHelp = `The command line overrides the environment, and both override the file of --config.
 
 Input:
@@ -22,7 +16,17 @@ Input:
   paths        ~ is the home directory, also in an archive's credentials-file.
   variables    Spaces and quotes around a value in the environment are dropped.
 
-The file of --config has one "name = value" in each line, and accepts these forms too:
+Output:
+  Keys and values are quoted as in Go if they are not printable or begin with a quote. Pass such a key
+  to get or del with --quoted. get writes the exact bytes to a pipe or a file, and leaves newlines and
+  tabs as they are on a terminal. Addresses and directories in tables are also quoted if they contain a
+  space. Errors and JSON have escapes for characters that are not printable. Suggested commands are
+  quoted for a POSIX shell.
+
+  Only their owner can read the files of backup and debug bundle. "backup -" refuses a terminal.`
+
+// configHelp is the part of the help of serve that describes the syntax of its file.
+const configHelp = `The file of --config has one "name = value" in each line, and accepts these forms too:
   # text, ; text, // text                       a comment, on its own line or after a space
   name: value, --name=value, REPLKV_NAME=value  the same as name = value
   $NAME, ${NAME}, %NAME%                        a variable of the environment, which must not be empty
@@ -32,13 +36,4 @@ The file of --config has one "name = value" in each line, and accepts these form
 
 Expanding a value must not move a member away from its data. If a member's directory or token has the
 unexpanded text, such as a directory that is named ~, the command refuses to start, and prints how to
-write that text.
-
-Output:
-  Keys and values are quoted as in Go if they are not printable or begin with a quote. Pass such a key
-  to get or del with --quoted. get writes the exact bytes to a pipe or a file, and leaves newlines and
-  tabs as they are on a terminal. Addresses and directories in tables are also quoted if they contain a
-  space. Errors and JSON have escapes for characters that are not printable. Suggested commands are
-  quoted for a POSIX shell.
-
-  Only their owner can read the files of backup and debug bundle. "backup -" refuses a terminal.`
+write that text.`

@@ -66,6 +66,7 @@ func (a *app) root() *cobra.Command {
 
 Every flag can also be set by an environment variable, for example --endpoints by REPLKV_ENDPOINTS,
 unless its help says otherwise.
+` + formatsHelp + `
 
 Exit codes: 0 done; 1 failed, nothing was changed; 2 no quorum, or no member can be
 reached; 3 wrong command line, or not permitted; 4 no such key or member; 5 a condition
@@ -118,7 +119,6 @@ does not hold; 6 the change may have been made, completely or in part.`,
 			nameArguments(cmd)
 		}
 	}
-	root.AddCommand(formatsTopic())
 	return root
 }
 

@@ -116,7 +116,7 @@ func TestManualsCommandsWork(t *testing.T) {
 	}
 	member.stop()
 	for _, line := range offline {
-		shell("cd $(mktemp -d -p .); cp -r ../replkv-data/1 data; echo $REPLKV_SECRET >cluster.secret; echo yes | " + line)
+		shell("cd $(mktemp -d -p .); cp -r ../replkv-data/1 data.old; echo $REPLKV_SECRET >cluster.secret; echo yes | " + line)
 	}
 	for _, flags := range servers {
 		flags, _, _ = strings.Cut(flags, "#")

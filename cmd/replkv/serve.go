@@ -71,6 +71,8 @@ The flags can also be in a file for --config, which restore and recover read as 
   voters = 3
   secret-file = /etc/replkv/cluster.secret
 
+` + configHelp + `
+
 The default directory is replkv-data/ID. Without --id, the ID can change between two starts, for example
 if it is a container's host name. So without --id, before serve creates a directory, it looks at those in
 replkv-data, except those that are in use or belong to other members in --peers. If it finds just one
