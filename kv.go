@@ -316,7 +316,7 @@ func Local() ReadOption { return kv.Local() }
 // MaxStaleness allows a read of this member's own state if it is at most d old.
 func MaxStaleness(d time.Duration) ReadOption { return kv.MaxStaleness(d) }
 
-// AtLeast waits until this member has applied revision r and then reads its state.
+// AtLeast waits until this member has applied revision r and then reads its state. [Local] or [MaxStaleness] applies after that wait.
 func AtLeast(r Revision) ReadOption { return kv.AtLeast(r) }
 
 // AtRevision reads the state at revision r.

@@ -27,10 +27,8 @@ func checkReadOptions(o *kv.ReadOptions) error {
 	switch {
 	case o.Revision < 0 || o.AtLeast < 0 || o.MaxStaleness < 0:
 		return fmt.Errorf("%w: revisions and staleness must not be negative", ErrInvalidArgument)
-	case o.Local && o.AtLeast > 0:
-		return fmt.Errorf("%w: Local and AtLeast cannot be combined", ErrInvalidArgument)
-	case o.MaxStaleness > 0 && (o.Local || o.AtLeast > 0):
-		return fmt.Errorf("%w: MaxStaleness cannot be combined with Local or AtLeast", ErrInvalidArgument)
+	case o.MaxStaleness > 0 && o.Local:
+		return fmt.Errorf("%w: MaxStaleness cannot be combined with Local", ErrInvalidArgument)
 	}
 	return nil
 }
@@ -59,21 +57,29 @@ func (db *DB) barrier(ctx context.Context, o *kv.ReadOptions) error {
 			return err
 		}
 	}
+	if o.AtLeast > 0 {
+		if err := db.node.WaitRevision(ctx, db.calls.Limit(ctx), uint64(o.AtLeast)); err != nil {
+			return err
+		}
+	}
 	switch {
-	case o.Local:
+	case acceptsAnyAge(o):
 		return nil
-	case o.AtLeast > 0:
-		return db.node.WaitRevision(ctx, db.calls.Limit(ctx), uint64(o.AtLeast))
 	case o.MaxStaleness == 0 && db.node.UpToDate(), o.MaxStaleness > 0 && db.node.Fresh(o.MaxStaleness):
 		return nil
 	}
 	return db.node.Barrier(ctx, db.calls.Limit(ctx))
 }
 
+// acceptsAnyAge reports whether a read may use this member's state, however far that is behind the cluster.
+func acceptsAnyAge(o *kv.ReadOptions) bool {
+	return o.Local || (o.AtLeast > 0 && o.MaxStaleness == 0)
+}
+
 // await checks that the store is open, and then waits like barrier. Errors use op as the name of
 // the call.
 func (db *DB) await(ctx context.Context, op string, o *kv.ReadOptions) error {
-	if !o.Local && (o.AtLeast == 0 || db.cfg.Addr == "") { // in a cluster, AtLeast needs no quorum
+	if !acceptsAnyAge(o) || (!o.Local && db.cfg.Addr == "") { // in a cluster, AtLeast needs no quorum
 		if err := db.awaitServing(ctx); err != nil && db.ctx.Err() == nil {
 			return db.calls.Failed(ctx, op, OutcomeNotDone, err)
 		}

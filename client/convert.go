@@ -7,23 +7,6 @@ import (
 
 // These functions convert between the types in package kv and those in the protocol.
 
-// readToProto does not check the options, because the server rejects invalid ones.
-func readToProto(o *kv.ReadOptions) *replkvv1.ReadOptions {
-	if *o == (kv.ReadOptions{}) {
-		return nil
-	}
-	return &replkvv1.ReadOptions{Local: o.Local, AtLeast: int64(o.AtLeast), Revision: int64(o.Revision),
-		MaxStalenessMs: o.MaxStaleness.Milliseconds()} // rounded down, which is stricter; less than 1 ms means linearizable
-}
-
-func readOptions(opts []kv.ReadOption) *replkvv1.ReadOptions {
-	var o kv.ReadOptions
-	for _, opt := range opts {
-		opt.ApplyGet(&o)
-	}
-	return readToProto(&o)
-}
-
 // rangeToProto converts r and validates it, because the protocol has no equivalent of the zero
 // Range.
 func rangeToProto(r kv.Range) (*replkvv1.Range, error) {

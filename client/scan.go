@@ -82,12 +82,15 @@ func (left *scan) open(s *scanStream, small bool) error {
 	if err != nil {
 		return refused("Scan", err)
 	}
-	req := &replkvv1.ScanRequest{Range: rng, Read: readToProto(&o.ReadOptions), Limit: int64(o.Limit), Reverse: o.Reverse, KeysOnly: o.KeysOnly}
+	limit := o.Limit
 	if small {
-		req.Limit = firstPage
+		limit = firstPage
 	}
-	return s.open(func(ctx context.Context, rpc services) (grpc.ServerStreamingClient[replkvv1.ScanResponse], error) {
-		return rpc.Scan(ctx, req)
+	return s.c.withReadOptions(s.ctx, o.ReadOptions, func(read *replkvv1.ReadOptions) error {
+		req := &replkvv1.ScanRequest{Range: rng, Read: read, Limit: int64(limit), Reverse: o.Reverse, KeysOnly: o.KeysOnly}
+		return s.open(func(ctx context.Context, rpc services) (grpc.ServerStreamingClient[replkvv1.ScanResponse], error) {
+			return rpc.Scan(ctx, req)
+		})
 	})
 }
 

@@ -41,11 +41,13 @@ func (c *Client) Get(ctx context.Context, key string, opts ...kv.GetOption) (kv.
 	if sharable(ctx, &o) {
 		return c.reads.get(ctx, key)
 	}
-	req := &replkvv1.GetRequest{Key: []byte(key), Read: readToProto(&o)}
 	var res *replkvv1.GetResponse
-	err := c.do(ctx, "Get", reads, func(ctx context.Context, s services, opts ...grpc.CallOption) (err error) {
-		res, err = s.Get(ctx, req, opts...)
-		return err
+	err := c.withReadOptions(ctx, o, func(read *replkvv1.ReadOptions) error {
+		req := &replkvv1.GetRequest{Key: []byte(key), Read: read}
+		return c.do(ctx, "Get", reads, func(ctx context.Context, s services, opts ...grpc.CallOption) (err error) {
+			res, err = s.Get(ctx, req, opts...)
+			return err
+		})
 	})
 	if err != nil {
 		return kv.Item{}, err
@@ -108,9 +110,9 @@ func (c *Client) DeleteRange(ctx context.Context, r kv.Range, opts ...kv.DeleteO
 	return deleteResult(res), err
 }
 
-// ClearRange deletes all keys in r, however many there are, in several transactions. Keys written
-// while it runs may survive. If it fails, the result says what has been deleted so far, and you can
-// call ClearRange again. If ctx has no deadline, RequestTimeout applies to each transaction.
+// ClearRange deletes all keys in r, however many there are, in several transactions. If it returns nil, r has been
+// empty at one instant during the call. [kv.ClearRange] describes the one exception. If it fails, the result says what
+// has been deleted so far, and you can call ClearRange again. If ctx has no deadline, RequestTimeout applies to each transaction.
 func (c *Client) ClearRange(ctx context.Context, r kv.Range) (kv.DeleteResult, error) {
 	return kv.ClearRange(ctx, c, r)
 }
@@ -122,22 +124,26 @@ func (c *Client) Count(ctx context.Context, r kv.Range, opts ...kv.ReadOption) (
 	if err != nil {
 		return 0, refused("Count", err)
 	}
-	req := &replkvv1.CountRequest{Range: rng, Read: readOptions(opts)}
 	var res *replkvv1.CountResponse
-	err = c.do(ctx, "Count", reads, func(ctx context.Context, s services, opts ...grpc.CallOption) (err error) {
-		res, err = s.Count(ctx, req, opts...)
-		return err
+	err = c.withReadOptions(ctx, readOptions(opts), func(read *replkvv1.ReadOptions) error {
+		req := &replkvv1.CountRequest{Range: rng, Read: read}
+		return c.do(ctx, "Count", reads, func(ctx context.Context, s services, opts ...grpc.CallOption) (err error) {
+			res, err = s.Count(ctx, req, opts...)
+			return err
+		})
 	})
 	return res.GetCount(), err
 }
 
 // Revision returns the revision that a read with the same options would see. See kv.KV.
 func (c *Client) Revision(ctx context.Context, opts ...kv.ReadOption) (kv.Revision, error) {
-	req := &replkvv1.RevisionRequest{Read: readOptions(opts)}
 	var res *replkvv1.RevisionResponse
-	err := c.do(ctx, "Revision", reads, func(ctx context.Context, s services, opts ...grpc.CallOption) (err error) {
-		res, err = s.Revision(ctx, req, opts...)
-		return err
+	err := c.withReadOptions(ctx, readOptions(opts), func(read *replkvv1.ReadOptions) error {
+		req := &replkvv1.RevisionRequest{Read: read}
+		return c.do(ctx, "Revision", reads, func(ctx context.Context, s services, opts ...grpc.CallOption) (err error) {
+			res, err = s.Revision(ctx, req, opts...)
+			return err
+		})
 	})
 	return kv.Revision(res.GetRevision()), err
 }

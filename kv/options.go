@@ -117,11 +117,11 @@ func (r ifRevision) ApplyDelete(d *DeleteOptions) { d.Conditional, d.IfRevision 
 func Local() ReadOption { return readOption(func(o *ReadOptions) { o.Local = true }) }
 
 // AtLeast waits until this member has applied revision r and then reads locally. Pass the revision
-// of an earlier write to read your own writes on any member.
+// of an earlier write to read your own writes on any member. Local or MaxStaleness applies after that wait.
 func AtLeast(r Revision) ReadOption { return readOption(func(o *ReadOptions) { o.AtLeast = r }) }
 
 // MaxStaleness allows a read of this member's own state if that state includes everything
-// acknowledged more than d ago. Otherwise the read is linearizable.
+// acknowledged more than d ago. Otherwise the read is linearizable. It cannot be combined with Local.
 func MaxStaleness(d time.Duration) ReadOption {
 	return readOption(func(o *ReadOptions) { o.MaxStaleness = d })
 }

@@ -460,7 +460,8 @@ type ReadOptions struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Local bool                   `protobuf:"varint,1,opt,name=local,proto3" json:"local,omitempty"` // read the member's own state, which may be stale
 	// If not 0: wait until the member has applied this revision, then read its
-	// own state.
+	// own state. max_staleness_ms applies after that wait. A member before v0.7.0
+	// refuses at_least together with local or max_staleness_ms.
 	AtLeast  int64 `protobuf:"varint,2,opt,name=at_least,json=atLeast,proto3" json:"at_least,omitempty"`
 	Revision int64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"` // if not 0: read the data as of this revision
 	// If not 0: the member's own state may be used if it is at most this old.

@@ -38,16 +38,15 @@ func readOptions(o *replkvv1.ReadOptions) ([]kv.ReadOption, error) {
 	switch {
 	case o.GetAtLeast() < 0 || o.GetRevision() < 0 || o.GetMaxStalenessMs() < 0:
 		return nil, invalid("revisions and max_staleness_ms must not be negative")
-	case o.GetLocal() && o.GetAtLeast() > 0:
-		return nil, invalid("local and at_least cannot be combined")
-	case o.GetMaxStalenessMs() > 0 && (o.GetLocal() || o.GetAtLeast() > 0):
-		return nil, invalid("max_staleness_ms cannot be combined with local or at_least")
+	case o.GetMaxStalenessMs() > 0 && o.GetLocal():
+		return nil, invalid("max_staleness_ms cannot be combined with local")
 	case o.GetLocal():
 		out = append(out, kv.Local())
-	case o.GetAtLeast() > 0:
-		out = append(out, kv.AtLeast(kv.Revision(o.GetAtLeast())))
 	case o.GetMaxStalenessMs() > 0:
 		out = append(out, kv.MaxStaleness(time.Duration(min(o.GetMaxStalenessMs(), math.MaxInt64/int64(time.Millisecond)))*time.Millisecond))
+	}
+	if o.GetAtLeast() > 0 {
+		out = append(out, kv.AtLeast(kv.Revision(o.GetAtLeast())))
 	}
 	if o.GetRevision() > 0 {
 		out = append(out, kv.AtRevision(kv.Revision(o.GetRevision())))

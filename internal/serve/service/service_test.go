@@ -75,7 +75,6 @@ func TestInvalidRequests(t *testing.T) {
 		"get, revision -1":       get(&replkvv1.GetRequest{Key: k, Read: &replkvv1.ReadOptions{Revision: -1}}),
 		"get, staleness -1":      get(&replkvv1.GetRequest{Key: k, Read: &replkvv1.ReadOptions{MaxStalenessMs: -1}}),
 		"get, local staleness":   get(&replkvv1.GetRequest{Key: k, Read: &replkvv1.ReadOptions{Local: true, MaxStalenessMs: 1}}),
-		"get, local at least":    get(&replkvv1.GetRequest{Key: k, Read: &replkvv1.ReadOptions{Local: true, AtLeast: 1}}),
 		"set, no key":            set(&replkvv1.SetRequest{}),
 		"set, if revision -1":    set(&replkvv1.SetRequest{Key: k, Condition: &replkvv1.Condition{IfRevision: -1}}),
 		"delete, no key":         del(&replkvv1.DeleteRequest{}),

@@ -173,7 +173,7 @@ func (f *Fake) tellLocked() {
 
 // bind waits if the options require it, and returns the revision to read.
 func (f *Fake) bind(ctx context.Context, o *kv.ReadOptions) (kv.Revision, error) {
-	if o.Revision < 0 || o.AtLeast < 0 || o.MaxStaleness < 0 || o.Local && o.AtLeast > 0 || o.MaxStaleness > 0 && (o.Local || o.AtLeast > 0) {
+	if o.Revision < 0 || o.AtLeast < 0 || o.MaxStaleness < 0 || o.MaxStaleness > 0 && o.Local {
 		return 0, fmt.Errorf("%w: read options %+v", kv.ErrInvalidArgument, *o)
 	}
 	for f.data.Rev < o.AtLeast {

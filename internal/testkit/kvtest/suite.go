@@ -441,15 +441,23 @@ func revisions(t *testing.T, s kv.KV) {
 }
 
 func atLeast(t *testing.T, s kv.KV) {
-	rev := set(t, s, "k", "1")
-	got := make(chan error, 1)
-	go func() {
-		_, err := s.Get(t.Context(), "later", kv.AtLeast(rev+1))
-		got <- err
-	}()
-	set(t, s, "later", "1")
-	if err := <-got; err != nil {
-		t.Error(err)
+	for key, other := range map[string]kv.ReadOption{
+		"alone":                 kv.MaxStaleness(0),
+		"with Local":            kv.Local(),
+		"with MaxStaleness":     kv.MaxStaleness(time.Minute),
+		"with a tiny staleness": kv.MaxStaleness(time.Microsecond),
+	} {
+		rev := set(t, s, "k", "1")
+		got := make(chan error, 1)
+		go func() {
+			_, err := s.Get(t.Context(), key, kv.AtLeast(rev+1), other)
+			got <- err
+		}()
+		set(t, s, key, "1")
+		if err := <-got; err != nil {
+			t.Errorf("AtLeast %s: %v", key, err)
+		}
+		wantKeys(t, s, kv.Key(key), []kv.ScanOption{other, kv.AtLeast(rev + 1)}, key)
 	}
 }
 
@@ -469,7 +477,7 @@ func validation(t *testing.T, s kv.KV) {
 	want(t, err, kv.ErrInvalidArgument)
 	_, err = s.Get(ctx, "k", kv.AtLeast(-1))
 	want(t, err, kv.ErrInvalidArgument)
-	_, err = s.Get(ctx, "k", kv.AtLeast(1), kv.Local())
+	_, err = s.Get(ctx, "k", kv.MaxStaleness(time.Second), kv.Local())
 	want(t, err, kv.ErrInvalidArgument)
 	_, err = s.Set(ctx, "", nil)
 	want(t, err, kv.ErrInvalidArgument)
