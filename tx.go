@@ -38,6 +38,7 @@ func (db *DB) View(ctx context.Context, fn func(*ReadTx) error, opts ...ReadOpti
 // OutcomeOf cannot tell from it that nothing was written: check errors.Is(err, ErrOutcomeUnknown)
 // instead. Update returns ErrTooLarge if fn reads and writes more than Config.MaxTxnOps keys and
 // ranges, or more bytes than fit into a log entry. Reads in fn fail after 10 s, as in [DB.View].
+// If ctx ends after conflicts, the error's text says how many there were.
 func (db *DB) Update(ctx context.Context, fn func(*Tx) error) (Revision, error) {
 	ctx, cancel := db.calls.Deadline(ctx)
 	defer cancel()

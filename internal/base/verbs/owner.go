@@ -12,8 +12,12 @@ var (
 // owned is a snapshot that knows its store.
 type owned struct {
 	kv.Snapshot
-	owner kv.KV
+	owner  kv.KV
+	reruns reruns
 }
+
+// ExplainEnd is for the reads and writes of a Tx whose context is done.
+func (o owned) ExplainEnd(err error) error { return o.reruns.explain(err) }
 
 // Serves is described at kv.Snapshot. A client does not know its cluster, so it is taken to have the right one.
 func (o owned) Serves(s kv.KV) (yes, known bool) {

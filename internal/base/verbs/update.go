@@ -73,9 +73,9 @@ func Update(ctx context.Context, s Store, turns *Turns, limits kv.TxLimits, fn f
 	var mine *place
 	defer func() { mine.leave() }() // also runs if fn panics
 	for run := 0; ; run++ {
-		txn, rev, err := attempt(ctx, s, limits, after, fn)
+		txn, rev, err := attempt(ctx, s, limits, after, reruns(run), fn)
 		for err == nil && txn != nil && turns.yield(ctx, txn) {
-			txn, rev, err = attempt(ctx, s, limits, rev, fn)
+			txn, rev, err = attempt(ctx, s, limits, rev, reruns(run), fn)
 		}
 		switch {
 		case errors.Is(err, errGone):
@@ -90,7 +90,7 @@ func Update(ctx context.Context, s Store, turns *Turns, limits kv.TxLimits, fn f
 				if e, ok := errors.AsType[*kv.Error](err); ok {
 					e.Op = "Update"
 				}
-				return 0, err
+				return 0, reruns(run).explain(err)
 			}
 			if res.Succeeded {
 				return res.Revision, nil
@@ -107,7 +107,7 @@ func Update(ctx context.Context, s Store, turns *Turns, limits kv.TxLimits, fn f
 			pause(ctx, run)
 		}
 		if err := kv.Ended(ctx); err != nil {
-			return 0, &kv.Error{Op: "Update", Outcome: kv.OutcomeNotDone, Err: fmt.Errorf("%w: the data that the transaction read changed %d times before it could commit: %w", err, run+1, kv.ErrConflict)}
+			return 0, &kv.Error{Op: "Update", Outcome: kv.OutcomeNotDone, Err: fmt.Errorf("%w: %v: %w", err, reruns(run+1), kv.ErrConflict)}
 		}
 	}
 }
@@ -136,12 +136,13 @@ var errGone = errors.New("revision was compacted")
 // ErrCompacted from fn does not prove this, because it may come from elsewhere.
 type noting struct {
 	kv.Snapshot
-	gone bool
+	gone   bool
+	reruns reruns
 }
 
 func (n *noting) note(err error) error {
 	n.gone = n.gone || errors.Is(err, kv.ErrCompacted)
-	return err
+	return n.reruns.explain(err)
 }
 
 func (n *noting) Get(ctx context.Context, key string) (kv.Item, error) {
@@ -161,14 +162,14 @@ func (n *noting) Scan(ctx context.Context, r kv.Range, o kv.ScanOptions) iter.Se
 
 // attempt runs fn once, on a snapshot at or above the revision after. txn is nil if fn did not
 // change anything.
-func attempt(ctx context.Context, s Store, limits kv.TxLimits, after kv.Revision, fn func(*kv.Tx) error) (txn *kv.Txn, rev kv.Revision, err error) {
+func attempt(ctx context.Context, s Store, limits kv.TxLimits, after kv.Revision, n reruns, fn func(*kv.Tx) error) (txn *kv.Txn, rev kv.Revision, err error) {
 	snap, end, err := s.Begin(ctx, after)
 	if err != nil {
-		return nil, 0, err
+		return nil, 0, n.explain(err)
 	}
 	defer end()
-	noted := &noting{Snapshot: snap}
-	tx := kv.NewTx(ctx, owned{noted, s.Owner}, limits)
+	noted := &noting{Snapshot: snap, reruns: n}
+	tx := kv.NewTx(ctx, owned{noted, s.Owner, n}, limits)
 	defer tx.End() // also runs if fn panics
 	if err := fn(tx); err != nil {
 		if noted.gone && errors.Is(err, kv.ErrCompacted) {
@@ -177,7 +178,7 @@ func attempt(ctx context.Context, s Store, limits kv.TxLimits, after kv.Revision
 		return nil, 0, err
 	}
 	if err := kv.Ended(ctx); err != nil {
-		return nil, 0, &kv.Error{Op: "Update", Outcome: kv.OutcomeNotDone, Err: err}
+		return nil, 0, &kv.Error{Op: "Update", Outcome: kv.OutcomeNotDone, Err: n.explain(err)}
 	}
 	if !tx.Changes() {
 		return nil, snap.Revision(), nil
@@ -193,7 +194,7 @@ func View(ctx context.Context, s Store, fn func(*kv.ReadTx) error) error {
 		return err
 	}
 	defer end()
-	tx := kv.NewReadTx(ctx, owned{snap, s.Owner})
+	tx := kv.NewReadTx(ctx, owned{Snapshot: snap, owner: s.Owner})
 	defer tx.End()
 	return fn(tx)
 }
