@@ -74,9 +74,9 @@ func (db *DB) DeleteRange(ctx context.Context, r Range, opts ...DeleteOption) (D
 	return write.DeleteResult(db.writer.Do(ctx, "DeleteRange", &op))
 }
 
-// ClearRange deletes all keys in r, however many there are, in several transactions. Keys written
-// while it runs may survive. If it fails, the result says what has been deleted so far, and you can
-// call ClearRange again.
+// ClearRange deletes all keys in r, however many there are, in several transactions. If it returns nil, r has been
+// empty at one instant during the call. [kv.ClearRange] describes the one exception. If it fails, the result says what
+// has been deleted so far, and you can call ClearRange again.
 func (db *DB) ClearRange(ctx context.Context, r Range) (DeleteResult, error) {
 	return kv.ClearRange(ctx, db, r)
 }

@@ -12,7 +12,7 @@ import (
 // fault of a record that was written between the reads, and its writer has looked after it.
 type batchJob[P any] struct {
 	store KV
-	// shared has the keys that do reads for any batch. The first is that of the list of indexes.
+	// shared has the keys that do is likely to read besides the subjects. The first is that of the list of indexes.
 	shared []string
 	do     func(tx *Tx, keys []string) ([]P, error)
 	// subject returns the key whose writers make the work for key unnecessary. If it is nil, that is key itself.
@@ -79,6 +79,12 @@ func (j batchJob[P]) run(ctx context.Context, keys []string) (found []P, err err
 		found = append(found, more...)
 	}
 	return found, nil
+}
+
+// once makes one attempt at the work for each key, which depends on nothing having changed since rev. It returns the
+// keys whose work may not have been done. If blamesWrites accepts the error, the caller may divide the keys.
+func (j batchJob[P]) once(ctx context.Context, rev Revision, keys []string) (found []P, left []string, err error) {
+	return j.separately(ctx, guessAt(j.store, rev, j.likely(keys)), keys)
 }
 
 func (j batchJob[P]) subjectOf(key string) string {

@@ -1,81 +1,157 @@
 package kv
 
 import (
-	"cmp"
 	"context"
 	"errors"
+	"math"
 )
 
 // firstClear is how many keys ClearRange first tries to delete at one revision. It is the members' default limit.
 const firstClear = 10_000
 
+// futilePasses is how many passes of ClearRange may find at least as many keys as the pass before them.
+const futilePasses = 3
+
 // ClearRange deletes all keys in r, however many there are, in several transactions. It works on any KV, such as a
-// tenant's [Sub]. It deletes each key that exists when it begins. Keys that are created later may survive, and do not keep it from ending.
-// If it fails, the result says what has been deleted so far, and you can call it again.
+// tenant's [Sub]. If it returns nil, r has been empty at one instant during the call, so each key in r was written
+// after that instant. If it fails, the result says what has been deleted so far, and you can call it again.
+//
+// There is one exception. ClearRange ends with one deletion of all of r, which the store refuses if writers have added
+// more keys than a transaction may delete, or if the caller may write only a part of r. ClearRange then goes through r
+// again. If three such passes do not shrink the rest, it returns nil, and only the keys that existed at its start are
+// certain to be gone. If that can happen to a range with an [IndexedTable], call [IndexedTable.Build] afterwards.
 func ClearRange(ctx context.Context, s KV, r Range) (DeleteResult, error) {
-	total, err := clearRange(ctx, s, r)
+	c := clearing{store: s, whole: r, step: firstClear, limit: firstClear}
+	err := c.run(ctx)
 	if e, ok := errors.AsType[*Error](err); ok { // err only describes the Scan or DeleteRange that failed
 		out := *e
 		out.Op = "ClearRange"
-		if total.Deleted > 0 || e.Outcome != OutcomeNotDone {
+		if c.total.Deleted > 0 || e.Outcome != OutcomeNotDone {
 			out.Outcome = OutcomeUnknown
 		}
 		err = &out
 	}
-	return total, err
+	return c.total, err
 }
 
-func clearRange(ctx context.Context, s KV, r Range) (total DeleteResult, err error) {
-	w := newWalk(ctx, s, r, KeysOnly())
-	var keys []string     // listed, and not yet deleted
-	var listedAt Revision // of the first batch of w; 0 if s does not report it
-	var began Revision    // includes all writes before this call, even if the scans of s are stale
+// clearing is one call of ClearRange.
+type clearing struct {
+	store KV
+	whole Range
+	total DeleteResult
+	step  int  // how many keys the next deletion tries
+	limit int  // of step; stays below each number of keys that the store has refused as too large
+	done  bool // whole has been empty
+}
+
+func (c *clearing) run(ctx context.Context) error {
+	previous := math.MaxInt
+	for futile := 0; !c.done && futile < futilePasses; {
+		listed, err := c.pass(ctx)
+		if err != nil {
+			return err
+		}
+		if listed >= previous {
+			futile++
+		}
+		previous = listed
+	}
+	return nil
+}
+
+// pass deletes the keys that exist when it begins, and returns their number. It also deletes all newer keys if the
+// store allows that.
+func (c *clearing) pass(ctx context.Context) (listed int, err error) {
+	w := newWalk(ctx, c.store, c.whole, 0, KeysOnly()) // its first batch leaves out no key, so it shows an empty range
+	if w.AtLeast, err = freshRevision(ctx, c.store); err != nil {
+		return 0, err
+	}
+	var keys []string // listed, and not yet deleted
 	more := true
-	limit := firstClear // stays below each number of keys that the store has refused as too large
-	for n := limit; ; {
-		if more && len(keys) < n {
+	restMayFit := true
+	for !c.done {
+		if more && len(keys) < c.step {
 			batch, err := w.Next(firstClear - len(keys))
 			if err != nil {
-				return total, err
+				return listed, err
 			}
 			keys = append(keys, keysOf(batch.Items)...)
+			listed += len(batch.Items)
 			more = !batch.Last
-			listedAt = cmp.Or(listedAt, batch.At)
 		}
-		size := min(n, len(keys))
-		if size == 0 {
-			return total, nil
-		}
-		if began == 0 {
-			began, _ = freshRevision(ctx, s) // if this is refused, the revision of the first deletion takes its place
-		}
-		part := Between(keys[0], keys[size-1]+"\x00")
-		res, err := s.DeleteRange(ctx, part)
+		size := min(c.step, len(keys))
 		switch {
-		case err == nil:
-			total.Deleted += res.Deleted
-			total.Revision = res.Revision
-			keys = keys[size:]
-			n = min(2*n, limit)
-			began = cmp.Or(began, res.Revision)
-			if listedAt != 0 && listedAt < began { // the list may lack keys that are older than this call
-				w.Rest = r
-				w.Began = began
-				keys = nil
-				listedAt = 0
-				more = true
-			}
-		case size > 1 && errors.Is(err, ErrTooLarge):
-			// New keys among the listed ones must not pass for a low limit. If Count fails, assume that there are none.
-			count, _ := s.Count(ctx, part)
-			limit = halveBelow(limit, max(size, int(count)))
-			n = min(halveBelow(n, size), limit)
-		case size > 1 && errors.Is(err, ErrQuota): // a full disk may have room for fewer deletions
-			n = halveBelow(n, size)
+		case listed == 0:
+			c.done = true
+		case size == 0:
+			_, err = c.deleteRest(ctx, 0)
+			return listed, err
+		case !more && size == len(keys) && restMayFit:
+			restMayFit, err = c.deleteRest(ctx, size)
 		default:
-			return total, err
+			size, err = c.deletePart(ctx, keys[:size])
+			keys = keys[size:]
+		}
+		if err != nil {
+			return listed, err
 		}
 	}
+	return listed, nil
+}
+
+// deleteRest tries to delete the whole range, of which size listed keys are left. A refusal is no error. It returns
+// true if the deletion may succeed once some of the listed keys are gone.
+func (c *clearing) deleteRest(ctx context.Context, size int) (mayFit bool, err error) {
+	err = c.delete(ctx, c.whole)
+	c.done = err == nil
+	if !blamesWrites(err) && !errors.Is(err, ErrQuota) {
+		return false, err
+	}
+	if size > 1 && errors.Is(err, ErrTooLarge) && c.count(ctx, c.whole) <= size {
+		c.lowerLimit(size, size)
+		return true, nil
+	}
+	return false, nil
+}
+
+// deletePart deletes the listed keys, and all new keys between them. If the store refuses so many, it deletes none,
+// and reduces the step.
+func (c *clearing) deletePart(ctx context.Context, keys []string) (deleted int, err error) {
+	size := len(keys)
+	part := Between(keys[0], keys[size-1]+"\x00")
+	switch err := c.delete(ctx, part); {
+	case err == nil:
+		c.step = min(2*c.step, c.limit)
+		return size, nil
+	case size > 1 && errors.Is(err, ErrTooLarge):
+		c.lowerLimit(size, max(size, c.count(ctx, part))) // new keys must not pass for a low limit
+	case size > 1 && errors.Is(err, ErrQuota): // a full disk may have room for fewer deletions
+		c.step = halveBelow(c.step, size)
+	default:
+		return 0, err
+	}
+	return 0, nil
+}
+
+func (c *clearing) delete(ctx context.Context, r Range) error {
+	res, err := c.store.DeleteRange(ctx, r)
+	if err == nil {
+		c.total.Deleted += res.Deleted
+		c.total.Revision = res.Revision
+	}
+	return err
+}
+
+// count returns the number of keys in r, or 0 if that fails.
+func (c *clearing) count(ctx context.Context, r Range) int {
+	n, _ := c.store.Count(ctx, r)
+	return int(n)
+}
+
+// lowerLimit notes that the store has refused a deletion of size listed keys, which had found keys in all.
+func (c *clearing) lowerLimit(size, found int) {
+	c.limit = halveBelow(c.limit, found)
+	c.step = min(halveBelow(c.step, size), c.limit)
 }
 
 // halveBelow halves n until it is below bound, which must be positive.

@@ -211,19 +211,48 @@ func ExampleClearRange() {
 
 func ExampleTable_Migrate() {
 	withStore(func(ctx context.Context, db *replkv.DB) {
-		type User struct{ Email string }
-		users := replkv.Table[User]{Store: db, Prefix: "users/"}
-		_, err := users.Set(ctx, "ann", User{"Ann@Example.com"})
-		check(err)
-		err = users.Migrate(ctx, "migrations/2", func(u User) User {
-			u.Email = strings.ToLower(u.Email)
+		type User struct {
+			Email  string   // the old form
+			Emails []string // the new form
+			Visits int
+		}
+		change := func(u User) User {
+			if u.Emails == nil {
+				u.Emails = []string{u.Email}
+			}
 			return u
+		}
+		users := replkv.Table[User]{Store: db, Prefix: "users/"}
+		_, err := users.Set(ctx, "ann", User{Email: "ann@example.com"})
+		check(err)
+		_, err = users.Set(ctx, "bob", User{Email: "bob@example.com"})
+		check(err)
+
+		// Each write applies change, because Migrate may skip a record that is written while it runs.
+		_, err = db.Update(ctx, func(tx *replkv.Tx) error {
+			ann, err := users.In(tx).Get("ann")
+			if err != nil {
+				return err
+			}
+			ann.Value.Visits++
+			return users.In(tx).Set("ann", change(ann.Value))
 		})
 		check(err)
-		ann, err := users.Get(ctx, "ann")
-		fmt.Println(ann.Value.Email, err)
+
+		err = users.Migrate(ctx, "migrations/2", change)
+		check(err)
+
+		// The field Email may be removed only if this prints nothing.
+		for e, err := range users.Scan(ctx, replkv.All()) {
+			check(err)
+			if e.Value.Emails == nil {
+				fmt.Println(e.Key, "still needs the field Email")
+			}
+		}
+		bob, err := users.Get(ctx, "bob")
+		fmt.Println(bob.Value.Emails, err)
 	})
-	// Output: ann@example.com <nil>
+	// Output: [bob@example.com] <nil>
 }
 
 func ExampleSubStore() {

@@ -60,7 +60,7 @@ func (t IndexedTable[T]) buildOnce(ctx context.Context, all bool) error {
 		return err
 	}
 	// A program must be able to start if it may only read, or in order to free a full disk.
-	if err := t.removeCopies(ctx); err != nil && !errors.Is(err, ErrPermissionDenied) && !errors.Is(err, ErrQuota) {
+	if err := t.removeCopies(ctx, listedAt); err != nil && !errors.Is(err, ErrPermissionDenied) && !errors.Is(err, ErrQuota) {
 		return err
 	}
 	unchecked := slices.DeleteFunc(slices.Clone(indexes), func(x enlisted[T]) bool { return x.Built && !all })

@@ -27,8 +27,12 @@ func (t IndexedTable[T]) Verify(ctx context.Context) iter.Seq2[IndexProblem, err
 	return func(yield func(IndexProblem, error) bool) {
 		var listed []enlisted[T]
 		var unready []IndexProblem
-		var began Revision
-		err := t.Store.View(ctx, func(tx *ReadTx) error {
+		began, err := freshRevision(ctx, t.Store)
+		if err != nil {
+			yield(IndexProblem{}, err)
+			return
+		}
+		err = t.Store.View(ctx, func(tx *ReadTx) error {
 			began = tx.Revision()
 			l, err := t.readList(tx)
 			if err != nil || l.fresh {
@@ -41,7 +45,7 @@ func (t IndexedTable[T]) Verify(ctx context.Context) iter.Seq2[IndexProblem, err
 			}
 			listed, err = t.enlistedIn(tx, l)
 			return err
-		})
+		}, AtLeast(began))
 		report := func(p IndexProblem) bool { return yield(p, nil) }
 		for _, p := range unready {
 			if err == nil && !report(p) {
@@ -103,23 +107,30 @@ func (t IndexedTable[T]) check(ctx context.Context, indexes []enlisted[T], began
 	if len(indexes) == 0 {
 		return nil
 	}
+	if err := t.checkRows(ctx, indexes, began, repair, report); err != nil {
+		return err
+	}
+	return inBatches(ctx, t.Store, All().under(t.Prefix), began, t.checker(ctx, indexes, repair, report, (*indexCheck[T]).record))
+}
+
+// checkRows is the first half of check.
+func (t IndexedTable[T]) checkRows(ctx context.Context, indexes []enlisted[T], began Revision, repair bool, report func(IndexProblem) bool) error {
 	for i, x := range indexes {
 		visit := func(c *indexCheck[T], row Item) error { return c.row(c.indexes[i], row) }
 		if err := inBatches(ctx, t.Store, Prefix(x.prefix), began, t.checker(ctx, indexes, repair, report, visit)); err != nil {
 			return err
 		}
 	}
-	return inBatches(ctx, t.Store, All().under(t.Prefix), began, t.checker(ctx, indexes, repair, report, (*indexCheck[T]).record))
+	return nil
 }
 
-// checker returns a function that visits a batch of rows or records for check.
-func (t IndexedTable[T]) checker(ctx context.Context, indexes []enlisted[T], repair bool, report func(IndexProblem) bool,
-	visit func(*indexCheck[T], Item) error) func(keys []string) error {
+// checkJob returns the job that visits rows or records.
+func (t IndexedTable[T]) checkJob(indexes []enlisted[T], repair bool, visit func(*indexCheck[T], Item) error) batchJob[IndexProblem] {
 	likely := []string{t.listKey()}
 	for _, x := range indexes {
 		likely = append(likely, t.stateKey(x.Name))
 	}
-	job := batchJob[IndexProblem]{store: t.Store, shared: likely, do: func(tx *Tx, keys []string) ([]IndexProblem, error) {
+	return batchJob[IndexProblem]{store: t.Store, shared: likely, do: func(tx *Tx, keys []string) ([]IndexProblem, error) {
 		c := &indexCheck[T]{table: t, tx: tx, repair: repair}
 		err := c.begin(indexes)
 		for i := 0; i < len(keys) && err == nil; i++ {
@@ -130,6 +141,12 @@ func (t IndexedTable[T]) checker(ctx context.Context, indexes []enlisted[T], rep
 		}
 		return c.problems, err
 	}}
+}
+
+// checker returns a function that visits a batch of rows or records for check.
+func (t IndexedTable[T]) checker(ctx context.Context, indexes []enlisted[T], repair bool, report func(IndexProblem) bool,
+	visit func(*indexCheck[T], Item) error) func(keys []string) error {
+	job := t.checkJob(indexes, repair, visit)
 	return func(keys []string) error {
 		problems, err := job.run(ctx, keys)
 		for i := 0; err == nil && i < len(problems); i++ {

@@ -5,8 +5,11 @@ import (
 	"errors"
 )
 
-// Clear deletes all records, however many there are. It works in batches, and deletes each record with its index rows in one
-// transaction. The table keeps its list of indexes. Records that are written while Clear runs may survive. If it fails, call it again.
+// Clear deletes each record that exists when it begins, however many there are, and however often they are written.
+// Records that are created while it runs may survive, with their index rows. The table keeps its list of indexes.
+//
+// It works in batches, and deletes each record with its index rows in one transaction. Only the rows of a record that is
+// written all the time are removed after the record, and Count includes them until then. If Clear fails, call it again.
 func (t IndexedTable[T]) Clear(ctx context.Context) error {
 	if err := t.validate(); err != nil {
 		return err
@@ -15,39 +18,41 @@ func (t IndexedTable[T]) Clear(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	copiesErr := t.removeCopies(ctx) // if the disk is full, deleting the records must still be tried
-	err = inBatches(ctx, t.Store, All().under(t.Prefix), began, func(keys []string) error {
+	if err := t.clear(ctx, began); err != nil {
+		return withOutcome(err, OutcomeUnknown) // of the whole call, and not of its last batch
+	}
+	return nil
+}
+
+func (t IndexedTable[T]) clear(ctx context.Context, began Revision) error {
+	records := All().under(t.Prefix)
+	copiesLeft := t.removeCopies(ctx, began) != nil // if the disk is full, deleting the records must still be tried
+	err := inBatches(ctx, t.Store, records, began, func(keys []string) error {
 		err := t.deleteRecords(ctx, keys, recordWrite[T]{delete: true})
 		if len(keys) == 1 && errors.Is(err, ErrTooLarge) && OutcomeOf(err) == OutcomeNotDone { // the record has too many rows
 			err = t.deleteRecords(ctx, keys, recordWrite[T]{delete: true, leaveRows: true})
 		}
 		return err
 	})
-	if err == nil && copiesErr != nil {
-		if err = t.removeCopies(ctx); errors.Is(err, ErrQuota) { // the copies are left to Build
-			err = nil
+	if err != nil {
+		return err
+	}
+	err = inBatches(ctx, t.Store, records, began, func(keys []string) error {
+		copiesLeft = true // a writer of v0.5.0 may have made one
+		return t.deleteBusy(ctx, keys, began)
+	})
+	if err != nil {
+		return err
+	}
+	if copiesLeft {
+		if err := t.removeCopies(ctx, fromNow); err != nil && !errors.Is(err, ErrQuota) { // otherwise they are left to Build
+			return err
 		}
 	}
-	var listed []enlisted[T]
-	if err == nil {
-		err = t.Store.View(ctx, func(tx *ReadTx) error {
-			l, err := t.readList(tx)
-			if err == nil && !l.fresh {
-				listed, err = t.enlistedIn(tx, l)
-			}
-			return err
-		})
-	}
-	if err == nil { // the rows of such records, and of those that could not be decoded, are left
-		err = t.check(ctx, listed, began, true, func(IndexProblem) bool { return true })
-	}
-	if err != nil {
-		return withOutcome(err, OutcomeUnknown) // of the whole call, and not of its last batch
-	}
-	return nil
+	return t.removeLeftRows(ctx)
 }
 
-// deleteRecords applies deletion to each of the keys, which include Prefix.
+// deleteRecords applies deletion to each of the keys, which include Prefix. It leaves a record that is written during each attempt.
 func (t IndexedTable[T]) deleteRecords(ctx context.Context, keys []string, deletion recordWrite[T]) error {
 	job := batchJob[struct{}]{store: t.Store, shared: []string{t.listKey()}, flags: t.isSweepFlag, do: func(tx *Tx, keys []string) ([]struct{}, error) {
 		indexes, err := t.maintained(tx)
@@ -62,4 +67,58 @@ func (t IndexedTable[T]) deleteRecords(ctx context.Context, keys []string, delet
 		_, err := job.run(ctx, keys)
 		return err
 	})
+}
+
+// deleteBusy deletes those of the keys that have existed since began, in a transaction that no write of them can disturb.
+// So it cannot know their rows, and leaves those to removeLeftRows.
+func (t IndexedTable[T]) deleteBusy(ctx context.Context, keys []string, began Revision) error {
+	return t.evenIfFull(ctx, func(room deletionRoom) error {
+		return updateMany(ctx, t.Store, len(keys), append([]string{t.listKey()}, keys...), func(tx *Tx) error {
+			indexes, err := t.maintained(tx)
+			for i := 0; i < len(keys) && err == nil; i++ {
+				var old Item
+				old, err = optional(snapshotTx{&tx.ReadTx}.Get(keys[i]))
+				if old.Key != "" && (old.CreateRevision <= began || began == 0) {
+					err = t.deleteAnyVersion(tx, indexes, old, room)
+				}
+			}
+			return err
+		})
+	})
+}
+
+// deleteAnyVersion deletes a record and its marks, even if it is written before tx commits. The key of old includes Prefix.
+func (t IndexedTable[T]) deleteAnyVersion(tx *Tx, indexes upkeep[T], old Item, room deletionRoom) error {
+	tx.requireAlive(old)
+	err := tx.Delete(old.Key)
+	old.Key = old.Key[len(t.Prefix):]
+	for _, x := range indexes.declared {
+		if x.lags && err == nil {
+			err = tx.Delete(t.markPrefix(x.Name) + old.Key)
+		}
+	}
+	for _, x := range indexes.unknown {
+		if err == nil {
+			err = t.mark(tx, indexes.list, x, &recordWrite[T]{key: old.Key, delete: true, room: room}, old, nil)
+		}
+	}
+	return err
+}
+
+// removeLeftRows removes the rows of deleted records that were busy, could not be decoded, or had too many rows.
+// A writer may have created those rows after Clear began.
+func (t IndexedTable[T]) removeLeftRows(ctx context.Context) error {
+	var listed []enlisted[T]
+	now, err := t.Store.Update(ctx, func(tx *Tx) error { // a wrapper could make a View stale
+		listed = nil
+		l, err := t.readList(tx)
+		if err == nil && !l.fresh {
+			listed, err = t.enlistedIn(tx, l)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return t.checkRows(ctx, listed, now, true, func(IndexProblem) bool { return true })
 }

@@ -37,3 +37,42 @@ func TestClearCanBeRepeated(t *testing.T) {
 		wantKeys(t, table.Find(t.Context(), "email", kv.All()), "ann")
 	})
 }
+
+// TestClearDeletesBusyRecords changes all values of the busy records before each commit, and never creates a record.
+func TestClearDeletesBusyRecords(t *testing.T) {
+	type indexes = []kv.Index[user]
+	all := indexes{byEmail, byAge}
+	for name, c := range map[string]struct{ writer, clearer indexes }{
+		"both declare all indexes":   {all, all},
+		"the writer lacks an index":  {indexes{byEmail}, all},
+		"the clearer lacks an index": {all, indexes{byEmail}},
+	} {
+		for _, records := range []int{1, 10} {
+			t.Run(fmt.Sprint(name, "/", records), func(t *testing.T) {
+				onBoth(t, func(t *testing.T, s kv.KV) {
+					ctx := t.Context()
+					load(t, users(s, all...), records)
+					writer := users(s, c.writer...)
+					visit := func(n int) {
+						for _, key := range []string{"0", "1", "2"} {
+							if errOnly(writer.Get(ctx, key)) == nil {
+								put(t, writer, key, user{Email: fmt.Sprint(key, "@", n), Age: n})
+							}
+						}
+					}
+					must(t, users(&outrun{KV: s, t: t, write: visit}, c.clearer...).Clear(ctx))
+					table := users(s, all...)
+					wantKeys(t, table.Scan(ctx, kv.All()), "")
+					for _, x := range all {
+						must(t, checkIndex(ctx, t, table, x, false))
+					}
+					wantProblems(t, table)
+					must(t, table.Build(ctx))
+					if left := contents(t, kv.Sub(s, "_index/users/rows/")); len(left) > 0 {
+						t.Errorf("the rows %q are left, want none", left)
+					}
+				})
+			})
+		}
+	}
+}

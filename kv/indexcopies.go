@@ -13,10 +13,10 @@ import (
 // This file removes the stale copies that the library writes up to v0.5.0. A copy would outlive its record, and keep
 // the encryption that the record once had. The sweep flag takes its place, which those releases understand, too.
 
-// removeCopies removes the copies of all indexes, even of those that are not declared or listed.
-func (t IndexedTable[T]) removeCopies(ctx context.Context) error {
+// removeCopies removes the copies that exist at began, even of indexes that are not declared or listed.
+func (t IndexedTable[T]) removeCopies(ctx context.Context, began Revision) error {
 	prefix := t.indexPrefix() + "stale/"
-	return newWalk(ctx, t.Store, Prefix(prefix), KeysOnly()).Each(batchKeys, func(items []Item) error {
+	return eachBatch(ctx, t.Store, Prefix(prefix), began, func(items []Item) error {
 		byIndex := map[string][]Item{}
 		for _, item := range items {
 			if name, record, _ := strings.Cut(item.Key[len(prefix):], "/"); record != "" {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"strings"
 )
 
 // indexList is the stored list of a table's indexes, in JSON. Every write reads it in its
@@ -16,7 +17,8 @@ type indexList struct {
 	Indexes   []listedIndex `json:"indexes"`
 	CursorKey []byte        `json:"cursorKey"` // encrypts the cursors of Page
 
-	fresh bool // the table is empty, and the list is not stored yet
+	fresh   bool // the table is empty, and the list is not stored yet
+	missing bool // the table has records, but no list
 }
 
 type listedIndex struct {
@@ -60,7 +62,7 @@ func (t IndexedTable[T]) readList(tx txReader) (*indexList, error) {
 	}
 	l.CursorKey = make([]byte, cursorKeyBytes)
 	rand.Read(l.CursorKey)
-	if found, err := t.hasRecords(tx); found || err != nil {
+	if l.missing, err = t.hasRecords(tx); l.missing || err != nil {
 		return l, err
 	}
 	l.fresh = true
@@ -87,6 +89,38 @@ func (t IndexedTable[T]) hasRecords(tx txReader) (bool, error) {
 		return err == nil, err
 	}
 	return false, nil
+}
+
+// witnessChoice is from how many of a table's last records requireRecords chooses.
+const witnessChoice = 16
+
+// requireRecords is for a transaction that adds a record to a table without a list. It keeps tx from committing after
+// the table has been emptied, for example by ClearRange. The first record must come with the list, or the declared
+// indexes would not be ready, and a unique index would accept duplicates. So tx depends on one record, the witness, not
+// being deleted. The witness is near the end, because ClearRange, Clear and queues delete from the beginning. It is not
+// the last record, which is often new and short-lived.
+//
+// A program that declares no index needs no witness, because a list without indexes has the same effect as none.
+func (t IndexedTable[T]) requireRecords(tx *Tx) error {
+	if !slices.ContainsFunc(t.Indexes, func(x Index[T]) bool { return !x.Dormant }) {
+		return nil
+	}
+	for key := range tx.alive {
+		if strings.HasPrefix(key, tx.prefix+t.Prefix) {
+			return nil
+		}
+	}
+	var last []Item
+	for item, err := range (snapshotTx{&tx.ReadTx}).Scan(All().under(t.Prefix), Reverse(), Limit(witnessChoice), KeysOnly()) {
+		if err != nil {
+			return err
+		}
+		last = append(last, item)
+	}
+	if len(last) > 0 { // otherwise hasRecords has found a write of tx, and tx depends on the range before that
+		tx.requireAlive(last[len(last)/2])
+	}
+	return nil
 }
 
 func (t IndexedTable[T]) writeList(tx *Tx, l *indexList) error {

@@ -5,9 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
-	"time"
 
 	"github.com/replkv/replkv/internal/base/sealed"
 )
@@ -179,8 +177,8 @@ func (t IndexedTable[T]) catchUp(tx *Tx, x boundIndex[T], record string) (proble
 	return nil, changeRows(tx, record, wanted, WithLease(item.Lease), obsolete, nil)
 }
 
-// catchUpKeys catches up with the records that have these marks or stale copies.
-func (t IndexedTable[T]) catchUpKeys(ctx context.Context, x boundIndex[T], first Revision, prefix string, keys []string) (problems []error, err error) {
+// catchUpJob returns the job that catches up with the records whose marks or stale copies are below prefix.
+func (t IndexedTable[T]) catchUpJob(x boundIndex[T], first Revision, prefix string) batchJob[error] {
 	job := batchJob[error]{store: t.Store, shared: []string{t.listKey(), t.stateKey(x.Name)}}
 	job.subject = func(key string) string { return t.Prefix + key[len(prefix):] }
 	job.do = func(tx *Tx, keys []string) (problems []error, err error) {
@@ -193,7 +191,12 @@ func (t IndexedTable[T]) catchUpKeys(ctx context.Context, x boundIndex[T], first
 		}
 		return problems, err
 	}
-	problems, err = job.run(ctx, keys)
+	return job
+}
+
+// catchUpKeys catches up with the records that have these marks or stale copies.
+func (t IndexedTable[T]) catchUpKeys(ctx context.Context, x boundIndex[T], first Revision, prefix string, keys []string) (problems []error, err error) {
+	problems, err = t.catchUpJob(x, first, prefix).run(ctx, keys)
 	if len(keys) == 1 && errors.Is(err, ErrTooLarge) { // the record has values that do not fit into the index
 		return []error{err}, nil
 	}
@@ -228,28 +231,29 @@ func worse(earlier, later error) error {
 
 func isDuplicate(err error) bool { return errors.As(err, new(*UniqueError)) }
 
-// markedRows returns the rows within r that the marked records lack, sorted, and how many marks there are.
-func (s *indexSearch[T]) markedRows() (rows []Item, marks int, err error) {
+// markedRows returns the rows within r that the marked records lack, sorted, and the keys of all marks.
+func (s *indexSearch[T]) markedRows() (rows []Item, marks []string, err error) {
 	prefix := s.table.markPrefix(s.index.Name)
 	var records []string
 	for mark, err := range s.tx.Scan(Prefix(prefix), KeysOnly()) {
 		if err != nil {
-			return nil, 0, err
+			return nil, nil, err
 		}
+		marks = append(marks, mark.Key)
 		records = append(records, s.table.Prefix+mark.Key[len(prefix):])
 	}
 	for keys := range slices.Chunk(records, searchRows) {
 		if err := s.fetch(keys); err != nil {
-			return nil, 0, err
+			return nil, nil, err
 		}
 		for _, key := range keys {
 			item, err := optional(peek(s.tx, key))
 			if err != nil {
-				return nil, 0, err
+				return nil, nil, err
 			}
 			e, err := s.table.records().Decode(item, nil)
 			if sealed.Refused(err) && item.Key != "" { // the record may have the value, and must not seem to be missing
-				return nil, 0, err
+				return nil, nil, err
 			} else if err != nil || item.Key == "" {
 				continue
 			}
@@ -261,7 +265,7 @@ func (s *indexSearch[T]) markedRows() (rows []Item, marks int, err error) {
 		}
 	}
 	s.sort(rows)
-	return rows, len(records), nil
+	return rows, marks, nil
 }
 
 // peek reads a marked record without making an Update depend on it. Its dependence on the marks and rows is enough.
@@ -272,39 +276,6 @@ func peek(tx txReader, key string) (Item, error) {
 		}
 	}
 	return tx.Get(key)
-}
-
-// Calls outside a transaction catch up once an index has tidyMarks marks. They also try to make it Ready once in about
-// tidyRevisions revisions. Doing that more often would disturb the writers, which all read the list.
-const (
-	tidyMarks     = 32
-	tidyRevisions = 1000
-	tidyTime      = 250 * time.Millisecond // by how much that may delay the call
-)
-
-// tidy catches up with an index that has been built, if that is due. Nothing depends on its success.
-func (t IndexedTable[T]) tidy(ctx context.Context, x boundIndex[T], listed listedIndex, marks int, now Revision) {
-	settle := now-listed.Added >= tidyRevisions && rand.IntN(16) == 0 // a mark may be stuck
-	if marks < tidyMarks && !settle {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, tidyTime)
-	defer cancel()
-	var state indexState
-	err := t.Store.View(ctx, func(tx *ReadTx) (err error) {
-		state, err = t.storedState(tx, listed)
-		return err
-	})
-	if err != nil || !state.Built {
-		return
-	}
-	problem, err := t.catchUpAll(ctx, x, state.First)
-	if err == nil {
-		err = t.continueSweep(ctx, enlisted[T]{x, state}, marks, now)
-	}
-	if problem == nil && err == nil && settle {
-		t.finish(ctx, x, state.First)
-	}
 }
 
 var errDropped = errors.New("has been dropped")

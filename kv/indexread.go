@@ -38,7 +38,9 @@ func (t IndexedTable[T]) Find(ctx context.Context, index string, r Range, opts .
 		}
 		if err != nil {
 			yield(Entry[T]{}, err)
+			return
 		}
+		s.tidy(ctx)
 	}
 }
 
@@ -60,6 +62,9 @@ func (t IndexedTable[T]) Count(ctx context.Context, index string, r Range, opts 
 	if s.index.lags { // the rows alone do not tell
 		var n int64
 		err := s.run(func(Entry[T], string, error) bool { n++; return true })
+		if err == nil {
+			s.tidy(ctx)
+		}
 		return n, err
 	}
 	return t.Store.Count(ctx, s.rows, AtLeast(s.tx.Revision()), AtRevision(s.tx.Revision()))
@@ -111,9 +116,10 @@ type indexSearch[T any] struct {
 	tx      txReader
 	list    *indexList
 	index   boundIndex[T]
-	rows    Range  // the rows that are left
-	marked  []Item // the rows that marked records lack, in the order of the search
-	marks   int
+	rows    Range    // the rows that are left
+	marked  []Item   // the rows that marked records lack, in the order of the search
+	marks   []string // the keys of all marks
+	mayTidy bool
 	limit   int
 	reverse bool
 	// prefetch, if it is not nil, makes the next Gets of these keys cheap.
@@ -146,8 +152,8 @@ func (t IndexedTable[T]) search(ctx context.Context, index string, r Range, opts
 		}
 	}
 	s, err := t.searchIn(NewReadTx(ctx, from), index, r, o, prefetch)
-	if err == nil && s.index.lags && linearizable {
-		t.tidy(ctx, s.index, *s.list.find(index), s.marks, rev)
+	if err == nil {
+		s.mayTidy = linearizable
 	}
 	return s, err
 }

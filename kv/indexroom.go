@@ -25,7 +25,7 @@ func (t IndexedTable[T]) evenIfFull(ctx context.Context, remove func(deletionRoo
 	if !errors.Is(err, ErrQuota) || OutcomeOf(err) != OutcomeNotDone {
 		return err
 	}
-	if err := t.removeCopies(ctx); err != nil && !errors.Is(err, ErrQuota) { // the quota allows this, but a full disk does not
+	if err := t.removeCopies(ctx, fromNow); err != nil && !errors.Is(err, ErrQuota) { // the quota allows this, but a full disk does not
 		return withOutcome(err, OutcomeNotDone)
 	}
 	return remove(noRoom)

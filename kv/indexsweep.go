@@ -3,6 +3,7 @@ package kv
 import (
 	"context"
 	"encoding/json"
+	"slices"
 	"strings"
 
 	"github.com/replkv/replkv/internal/base/sealed"
@@ -20,7 +21,7 @@ func (t IndexedTable[T]) isSweepFlag(key string) bool {
 	return ok && strings.IndexByte(rest, '/') == len(rest)-1
 }
 
-// sweepProgress lets one lookup continue the sweep of another. It never becomes false, so they may overwrite each other.
+// sweepProgress lets one lookup continue the sweep of another. It never becomes false.
 type sweepProgress struct {
 	Flag  Revision `json:"flag"`  // of the flag when the sweep began
 	After []byte   `json:"after"` // the last row that it has passed, without the index's prefix
@@ -28,11 +29,12 @@ type sweepProgress struct {
 
 // sweep goes through all rows, if the flag is set.
 func (t IndexedTable[T]) sweep(ctx context.Context, x enlisted[T]) error {
-	flag, err := optional(t.Store.Get(ctx, t.sweepFlag(x.Name)))
+	flag, err := freshItem(ctx, t.Store, t.sweepFlag(x.Name))
 	if err != nil || flag.Key == "" {
 		return err
 	}
-	err = inBatches(ctx, t.Store, Prefix(x.prefix), fromNow, t.sweeper(ctx, x))
+	goOn := func(p IndexProblem) bool { return !stopsSweep(p) }
+	err = inBatches(ctx, t.Store, Prefix(x.prefix), fromNow, t.checker(ctx, []enlisted[T]{x}, true, goOn, (*indexCheck[T]).sweepRow))
 	if err == errLeft {
 		return nil // the flag stays for a process that can read all records
 	}
@@ -42,11 +44,8 @@ func (t IndexedTable[T]) sweep(ctx context.Context, x enlisted[T]) error {
 	return t.endSweep(ctx, x.Name, flag.ModRevision)
 }
 
-// sweeper returns a function that sweeps some rows. That returns errLeft if the Codec lacks the key of a record.
-func (t IndexedTable[T]) sweeper(ctx context.Context, x enlisted[T]) func(rows []string) error {
-	goOn := func(p IndexProblem) bool { return !sealed.NeedsOtherKeys(p.Err) }
-	return t.checker(ctx, []enlisted[T]{x}, true, goOn, (*indexCheck[T]).sweepRow)
-}
+// stopsSweep reports whether a problem is a record whose key the Codec lacks.
+func stopsSweep(p IndexProblem) bool { return sealed.NeedsOtherKeys(p.Err) }
 
 // sweepRow also deletes the rows of a marked record, because that can lose its values without setting the flag again.
 // Lookups find it by its mark, and catchUp writes its rows. A unique index is swept only once it has no marks.
@@ -91,41 +90,54 @@ func (t IndexedTable[T]) endSweep(ctx context.Context, name string, began Revisi
 	return err
 }
 
-// tidyRows is how many rows a lookup sweeps at a time.
-const tidyRows = 2 * tidyMarks
-
-// continueSweep is the part of a sweep that falls to a lookup which has met these marks. While writers keep setting
-// the flag, no sweep is the last, so it only keeps up with them. Otherwise it goes on until ctx is done.
-func (t IndexedTable[T]) continueSweep(ctx context.Context, x enlisted[T], marks int, now Revision) error {
-	items, err := t.Store.GetMany(ctx, t.sweepFlag(x.Name), t.sweepKey(x.Name))
-	flag := items[t.sweepFlag(x.Name)]
-	if err != nil || flag.Key == "" {
-		return err
+// sweep goes through the next n rows, and stores its progress. It returns true if it has ended the sweep.
+func (p tidyStep[T]) sweep(ctx context.Context, flag Item, n int) (ended bool, err error) {
+	t, x := p.table, p.index
+	stored, err := optional(p.at.Get(t.sweepKey(x.Name)))
+	if err != nil {
+		return false, err
 	}
 	var progress sweepProgress
-	if json.Unmarshal(items[t.sweepKey(x.Name)].Value, &progress) != nil {
+	if json.Unmarshal(stored.Value, &progress) != nil {
 		progress = sweepProgress{Flag: flag.ModRevision}
 	}
-	quiet := now-flag.ModRevision >= tidyRevisions
-	w := newWalk(ctx, t.Store, Prefix(x.prefix).After(x.prefix+string(progress.After)), KeysOnly())
-	for n := 0; quiet || n <= marks/tidyMarks; n++ {
-		batch, err := w.Next(tidyRows)
-		rows := keysOf(batch.Items)
-		if err == nil && len(rows) > 0 {
-			err = walk.Divide(rows, blamesWrites, t.sweeper(ctx, x))
-		}
+	var rows []Item
+	for row, err := range p.at.Scan(Prefix(x.prefix).After(x.prefix+string(progress.After)), Limit(n)) {
 		if err != nil {
-			return err
+			return false, err
 		}
-		if batch.Last {
-			return t.endSweep(ctx, x.Name, progress.Flag)
-		}
-		progress.After = []byte(rows[len(rows)-1][len(x.prefix):])
-		raw, _ := json.Marshal(progress) // cannot fail for these types
-		save := Txn{If: []Compare{Exists(flag.Key)}, Then: []Op{SetOp(t.sweepKey(x.Name), raw)}}
-		if _, err := commitOrConflict(ctx, t.Store, save); err != nil {
-			return err
+		rows = append(rows, row)
+	}
+	if len(rows) > 0 {
+		if err := walk.Divide(rows, fewerMayFit, func(rows []Item) error { return p.sweepRows(ctx, rows) }); err != nil {
+			return false, err
 		}
 	}
-	return nil
+	if len(rows) < n {
+		return true, t.endSweep(ctx, x.Name, progress.Flag)
+	}
+	progress.After = []byte(rows[n-1].Key[len(x.prefix):])
+	raw, _ := json.Marshal(progress) // cannot fail for these types
+	_, err = commitTxn(ctx, t.Store, Txn{
+		If:   []Compare{Exists(flag.Key), RevisionIs(t.sweepKey(x.Name), stored.ModRevision)}, // another process may be further
+		Then: []Op{SetOp(t.sweepKey(x.Name), raw)},
+	})
+	return false, err
+}
+
+// sweepRows tries once to sweep the rows. It returns errLeft unless that has worked for all of them.
+func (p tidyStep[T]) sweepRows(ctx context.Context, rows []Item) error {
+	t, x := p.table, p.index
+	job := t.checkJob([]enlisted[T]{x}, true, (*indexCheck[T]).sweepRow)
+	job.shared = append(job.shared, t.tripwire(x.Name))
+	for _, row := range rows {
+		if _, record := x.parse(row); record != "" {
+			job.shared = append(job.shared, t.Prefix+record, t.markPrefix(x.Name)+record)
+		}
+	}
+	problems, left, err := job.once(ctx, p.at.Revision(), keysOf(rows))
+	if err == nil && (len(left) > 0 || slices.ContainsFunc(problems, stopsSweep)) {
+		return errLeft
+	}
+	return err
 }

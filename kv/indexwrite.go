@@ -190,6 +190,11 @@ func (t IndexedTable[T]) apply(tx *Tx, indexes upkeep[T], w *recordWrite[T]) (ol
 	if w.Conditional && old.ModRevision != w.IfRevision {
 		return old, true, nil
 	}
+	if indexes.list.missing && !w.delete && old.CreateRevision == 0 { // otherwise tx depends on the stored record
+		if err := t.requireRecords(tx); err != nil {
+			return old, false, err
+		}
+	}
 	var wanted []indexRow
 	if !w.delete {
 		if wanted, err = t.neededRows(tx, indexes.declared, w.key, w.value); err != nil {

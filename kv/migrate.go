@@ -17,7 +17,8 @@ import (
 // Migrate never overwrites a concurrent write, and never brings back a deleted record. It assumes that whatever is written
 // to the table after its start has the new form already, and may or may not pass such a record to change. So change must return a
 // record of the new form as it is, and a table's migrations must run one after another. change must not have side
-// effects, because it may be called again if its result was not stored.
+// effects, because it may be called again if its result was not stored. Let each write of your program apply change,
+// also one that only concerns another field. Otherwise a busy record can keep its old form.
 //
 // Migrate stops at a record that cannot be decoded, or whose new form cannot be stored. If the call has stored batches
 // before that, its error also matches ErrOutcomeUnknown. The next call stops at the same record, with OutcomeNotDone.
@@ -70,6 +71,7 @@ type migration[T any] struct {
 
 	reached  string                            // the value of the progress key
 	unmoved  Compare                           // holds while the key has that value; each commit depends on it
+	seen     Revision                          // at which the key had that value; no read may be older
 	prepared map[recordVersion]*recordWrite[T] // the results of change since the last commit
 
 	committed bool // this call has stored a batch
@@ -100,13 +102,18 @@ func (m *migration[T]) run(ctx context.Context) error {
 		return err
 	}
 	m.prepared = map[recordVersion]*recordWrite[T]{}
-	if err := m.load(ctx); err != nil {
+	began, err := freshRevision(ctx, m.records.Store)
+	if err != nil {
 		return err
 	}
-	w := newWalk(ctx, m.records.Store, m.rest())
+	if err := m.load(ctx, began); err != nil {
+		return err
+	}
+	w := newWalk(ctx, m.records.Store, m.rest(), began)
 	w.Bytes = migrateBytes
 	for n := migrateKeys; m.reached != migratedAll; {
 		w.Rest = m.rest()
+		w.AtLeast = m.seen
 		batch, err := w.Next(n)
 		if err == nil {
 			err = m.step(ctx, batch.Items, batch.At)
@@ -220,7 +227,9 @@ func (m *migration[T]) nest(txn *Txn, tx *Tx, key string) error {
 // alone migrates one record in an Update, whose errors cannot stem from inconsistent reads.
 func (m *migration[T]) alone(ctx context.Context, key, reached string) error {
 	c := contest{attempts: busyAttempts}
-	_, err := m.records.Store.Update(ctx, func(tx *Tx) error {
+	var read Revision
+	rev, err := m.records.Store.Update(ctx, func(tx *Tx) error {
+		read = tx.Revision()
 		if err := tx.Require(m.unmoved); err != nil {
 			return err
 		}
@@ -236,7 +245,7 @@ func (m *migration[T]) alone(ctx context.Context, key, reached string) error {
 	if blamesWrites(err) && !errors.Is(err, ErrConflict) {
 		return notDone("", fmt.Errorf("migrate record %.100q: %w", key[len(m.records.Prefix):], err))
 	}
-	return m.advance(ctx, reached, err)
+	return m.advance(ctx, reached, max(rev, read), err)
 }
 
 // rewrite changes those of the records that still exist.
@@ -285,11 +294,11 @@ func (m *migration[T]) resolve(ctx context.Context, g *guessing, read func() err
 	if err := g.fetch(ctx); err != nil {
 		return withOutcome(err, OutcomeNotDone)
 	}
-	newest := g.rev
+	newest := max(g.rev, m.seen)
 	for _, item := range g.fetched {
 		newest = max(newest, item.ModRevision)
 	}
-	if err := m.reload(ctx, AtLeast(newest)); err != nil {
+	if err := m.reload(ctx, newest); err != nil {
 		return err
 	}
 	return g.resolve(ctx, read)

@@ -13,9 +13,9 @@ const (
 	migratedUpTo = "after " // + the key of a record, without Prefix
 )
 
-// load reads the progress key.
-func (m *migration[T]) load(ctx context.Context, opts ...GetOption) error {
-	item, err := optional(m.records.Store.Get(ctx, m.progress, opts...))
+// load reads the progress key at the revision atLeast, or at a later one. If atLeast is 0, the read has no option.
+func (m *migration[T]) load(ctx context.Context, atLeast Revision) error {
+	item, err := optional(m.records.Store.Get(ctx, m.progress, AtLeast(atLeast)))
 	if err != nil {
 		return err
 	}
@@ -23,11 +23,12 @@ func (m *migration[T]) load(ctx context.Context, opts ...GetOption) error {
 	if item.Key != "" && value != migratedAll && !strings.HasPrefix(value, migratedUpTo) {
 		return invalid("the progress key %q holds other data; choose a key that nothing else uses", m.progress)
 	}
-	m.moveTo(value)
+	m.moveTo(value, max(atLeast, item.ModRevision))
 	return nil
 }
 
-func (m *migration[T]) moveTo(reached string) {
+func (m *migration[T]) moveTo(reached string, rev Revision) {
+	m.seen = max(m.seen, rev)
 	if reached != m.reached {
 		clear(m.prepared)
 	}
@@ -47,27 +48,27 @@ func (m *migration[T]) commit(ctx context.Context, txn Txn, reached string) (Txn
 	txn.If = append(txn.If, m.unmoved)
 	txn.Then = append(txn.Then, SetOp(m.progress, []byte(reached)))
 	res, err := commitOrConflict(ctx, m.records.Store, txn)
-	return res, m.advance(ctx, reached, err)
+	return res, m.advance(ctx, reached, res.Revision, err)
 }
 
 var errMoved = errors.New("another call has moved the progress")
 
-// advance notes the progress after a commit that has returned err. It turns a conflict with another call into errMoved.
-func (m *migration[T]) advance(ctx context.Context, reached string, err error) error {
+// advance notes the progress after a commit that has succeeded or failed at rev. It turns a conflict with another call into errMoved.
+func (m *migration[T]) advance(ctx context.Context, reached string, rev Revision, err error) error {
 	if err == nil {
 		m.committed = true
-		m.moveTo(reached)
+		m.moveTo(reached, rev)
 	}
 	if !errors.Is(err, ErrConflict) {
 		return err
 	}
-	return cmp.Or(m.reload(ctx), err)
+	return cmp.Or(m.reload(ctx, rev), err)
 }
 
 // reload is like load, but returns errMoved if the progress has changed.
-func (m *migration[T]) reload(ctx context.Context, opts ...GetOption) error {
+func (m *migration[T]) reload(ctx context.Context, atLeast Revision) error {
 	before := m.reached
-	if err := m.load(ctx, opts...); err != nil || m.reached == before {
+	if err := m.load(ctx, atLeast); err != nil || m.reached == before {
 		return err
 	}
 	return errMoved

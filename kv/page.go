@@ -67,6 +67,7 @@ func (t IndexedTable[T]) Page(ctx context.Context, index string, r Range, cursor
 	if err := s.run(func(e Entry[T], row string, err error) bool { return p.add(e, row[len(s.index.prefix):], err) }); err != nil {
 		return nil, "", err
 	}
+	s.tidy(ctx)
 	return p.result(func(last string) []byte { return box.Seal(nil, nil, []byte(last), listing) })
 }
 

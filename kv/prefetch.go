@@ -49,7 +49,12 @@ func newGuessing(ctx context.Context, s KV, likely []string) (*guessing, error) 
 	if err != nil {
 		return nil, withOutcome(err, OutcomeNotDone)
 	}
-	return &guessing{pinned: pinned{s, rev, make(map[string]Item, len(likely))}, missed: likely}, nil
+	return guessAt(s, rev, likely), nil
+}
+
+// guessAt is like newGuessing, for a revision that the caller has read.
+func guessAt(s KV, rev Revision, likely []string) *guessing {
+	return &guessing{pinned: pinned{s, rev, make(map[string]Item, len(likely))}, missed: likely}
 }
 
 func (g *guessing) Get(_ context.Context, key string) (Item, error) {

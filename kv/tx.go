@@ -46,6 +46,7 @@ type txState struct {
 	keys   map[string]bool            // keys that were read
 	ranges map[Range]int              // ranges that were read, and their order
 	scans  map[*scanProgress]struct{} // loops that have not ended
+	alive  map[string]Revision        // keys that may be written, but must keep this CreateRevision; may be nil
 	writes writeSet
 	bytes  int // total size of the writes
 	limits TxLimits
@@ -80,6 +81,11 @@ var errTxOver = fmt.Errorf("%w: the transaction was used after its function retu
 
 func (t *ReadTx) check() error {
 	err := Ended(t.ctx)
+	if err != nil {
+		if from, ok := t.from.(interface{ ExplainEnd(error) error }); ok { // names the conflicts of an Update
+			err = from.ExplainEnd(err)
+		}
+	}
 	if t.over {
 		err = errTxOver
 	}
@@ -249,7 +255,7 @@ func (t *Tx) write(key string, w txWrite) error {
 
 // room returns an error as soon as the transaction has become too large to commit.
 func (t *txState) room() error {
-	if n := len(t.keys) + len(t.ranges) + len(t.writes.byKey); t.limits.Size > 0 && n > t.limits.Size {
+	if n := len(t.keys) + len(t.ranges) + len(t.alive) + len(t.writes.byKey); t.limits.Size > 0 && n > t.limits.Size {
 		return txError(fmt.Errorf("%w: the transaction accessed more than %d keys and ranges", ErrTooLarge, t.limits.Size))
 	}
 	return nil
@@ -301,6 +307,14 @@ func (t *Tx) Require(c Compare) error {
 	return nil
 }
 
+// requireAlive makes the transaction run again if an item of its snapshot is deleted, but not if it is only written.
+func (t *Tx) requireAlive(item Item) {
+	if t.alive == nil {
+		t.alive = map[string]Revision{}
+	}
+	t.alive[t.prefix+item.Key] = item.CreateRevision
+}
+
 // Changes reports whether there is anything to commit. It is exported for implementations of KV.
 func (t *Tx) Changes() bool { return len(t.writes.byKey) > 0 }
 
@@ -318,6 +332,11 @@ func (t *Tx) Txn() Txn {
 	out.If = append(out.If, make([]Compare, len(t.ranges))...)
 	for r, i := range t.ranges {
 		out.If[len(t.keys)+i] = Unchanged(r, t.Revision())
+	}
+	if len(t.alive) > 0 { // saves the allocations of the loop
+		for _, key := range slices.Sorted(maps.Keys(t.alive)) {
+			out.If = append(out.If, Compare{Range: Key(key), Target: TargetCreateRevision, Is: Equal, Number: int64(t.alive[key])})
+		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(t.writes.byKey)) {
 		if w := t.writes.byKey[key]; w.delete {

@@ -2,8 +2,10 @@ package kv_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
+	"sync"
 	"testing"
 
 	"github.com/replkv/replkv/kv"
@@ -48,4 +50,71 @@ func TestBusyBatchWithoutAList(t *testing.T) {
 			})
 		}
 	}
+}
+
+// TestNoWriteWithoutAListOutlivesAReset lets a write see a table whose list ClearRange has deleted, and then empties the table.
+func TestNoWriteWithoutAListOutlivesAReset(t *testing.T) {
+	ann := user{Email: "ann@"}
+	for name, write := range map[string]func(*testing.T, kv.IndexedTable[user]){
+		"Set": func(t *testing.T, table kv.IndexedTable[user]) { put(t, table, "ann", ann) },
+		"BulkWriter": func(t *testing.T, table kv.IndexedTable[user]) {
+			w := table.BulkWriter(t.Context())
+			must(t, errors.Join(w.Set("ann", ann), w.Set("bob", user{}), w.Set("cem", user{}), w.Flush()))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onBoth(t, func(t *testing.T, s kv.KV) {
+				tenant := kv.Sub(s, "tenant/")
+				load(t, users(tenant, byEmail), 3)
+				must(t, errOnly(kv.ClearRange(t.Context(), tenant, kv.Prefix("_index/"))))
+				var reset sync.Once
+				racing := beforeCommits{tenant, func() {
+					reset.Do(func() { must(t, errOnly(kv.ClearRange(t.Context(), tenant, kv.All()))) })
+				}}
+				write(t, users(racing, byEmail))
+				_, err := users(tenant, byEmail).Set(t.Context(), "twin", ann)
+				wantDuplicate(t, err, kv.UniqueError{Index: "email", Value: "ann@", Key: "twin", Holder: "ann"})
+			})
+		})
+	}
+}
+
+// beforeCommits calls write between the reads of a transaction and its commit.
+type beforeCommits struct {
+	kv.KV
+	write func()
+}
+
+func (s beforeCommits) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
+	s.write()
+	return s.KV.Txn(ctx, t)
+}
+
+func (s beforeCommits) Update(ctx context.Context, fn func(*kv.Tx) error) (kv.Revision, error) {
+	return s.KV.Update(ctx, func(tx *kv.Tx) error {
+		defer s.write()
+		return fn(tx)
+	})
+}
+
+// TestInsertWithoutAListBesideWriters writes all records, and deletes the first and the last, before the insert commits.
+func TestInsertWithoutAListBesideWriters(t *testing.T) {
+	onBoth(t, func(t *testing.T, s kv.KV) {
+		plain := kv.Table[user]{Store: s, Prefix: "users/"}
+		putAll := func() {
+			for i := range 9 {
+				put(t, plain, fmt.Sprint(i), user{})
+			}
+		}
+		putAll()
+		runs := 0
+		busy := beforeCommits{s, func() {
+			if runs++; runs > 1 {
+				t.Fatal("the insert has met a conflict")
+			}
+			putAll()
+			must(t, errors.Join(errOnly(plain.Delete(t.Context(), "0")), errOnly(plain.Delete(t.Context(), "8"))))
+		}}
+		put(t, users(busy, byAge), "new", user{})
+	})
 }

@@ -2,6 +2,7 @@ package kv
 
 import (
 	"context"
+	"errors"
 	"iter"
 
 	"github.com/replkv/replkv/internal/base/walk"
@@ -9,23 +10,37 @@ import (
 
 type itemWalk = walk.Walk[Item, Range, Revision]
 
-// newWalk returns a walk over r, which leaves out the keys that are created after it has begun.
-func newWalk(ctx context.Context, s KV, r Range, opts ...ScanOption) *itemWalk {
+// newWalk returns a walk over the keys in r that have existed since the revision began. If began is 0, the first batch sets it.
+func newWalk(ctx context.Context, s KV, r Range, began Revision, opts ...ScanOption) *itemWalk {
 	return &itemWalk{
-		Scan: func(r Range, at *Revision, limit int) iter.Seq2[Item, error] {
-			// AtLeast would be refused if s adds Local or MaxStaleness.
-			return s.Scan(ctx, r, append([]ScanOption{Limit(limit), AtRevision(*at), ReadAt(at)}, opts...)...)
+		Scan: func(r Range, atLeast Revision, at *Revision, limit int) iter.Seq2[Item, error] {
+			return s.Scan(ctx, r, append([]ScanOption{Limit(limit), AtLeast(atLeast), AtRevision(*at), ReadAt(at)}, opts...)...)
 		},
 		Describe:  func(item Item) (string, []byte, Revision) { return item.Key, item.Value, item.CreateRevision },
 		Compacted: ErrCompacted,
 		Rest:      r,
+		Began:     began,
 		Bytes:     fetchBytes,
 	}
 }
 
-// freshRevision returns the current revision, even if s adds Local or MaxStaleness to its reads.
+// freshRevision returns the current revision, even if s adds Local or MaxStaleness to its reads. It returns 0 if s allows
+// no Update, such as an application's read-only wrapper. The caller then has to trust the reads of s.
 func freshRevision(ctx context.Context, s KV) (Revision, error) {
-	return s.Update(ctx, func(*Tx) error { return nil })
+	rev, err := s.Update(ctx, func(*Tx) error { return nil })
+	if err == nil {
+		return rev, nil
+	}
+	if HTTPStatus(err) == 503 || errors.Is(err, ErrOverloaded) { // a stale read would succeed in its place
+		return 0, withOutcome(err, OutcomeNotDone)
+	}
+	return 0, nil
+}
+
+// freshItem returns the item stored under key or the zero Item, even if s adds Local or MaxStaleness to Get.
+func freshItem(ctx context.Context, s KV, key string) (Item, error) {
+	items, err := s.GetMany(ctx, key)
+	return items[key], err
 }
 
 // batchKeys is the size of the batches of inBatches.
@@ -36,9 +51,17 @@ const fromNow Revision = 0
 
 // inBatches calls do for the keys in r that have existed since the revision began. It divides a batch that the store refuses.
 func inBatches(ctx context.Context, s KV, r Range, began Revision, do func(keys []string) error) error {
-	w := newWalk(ctx, s, r, KeysOnly())
-	w.Began = began
-	return w.Each(batchKeys, func(items []Item) error { return walk.Divide(keysOf(items), blamesWrites, do) })
+	return eachBatch(ctx, s, r, began, func(items []Item) error { return walk.Divide(keysOf(items), blamesWrites, do) })
+}
+
+// eachBatch is like inBatches, but passes the items without their values, and divides no batch.
+func eachBatch(ctx context.Context, s KV, r Range, began Revision, do func([]Item) error) (err error) {
+	if began == fromNow {
+		if began, err = freshRevision(ctx, s); err != nil {
+			return err
+		}
+	}
+	return newWalk(ctx, s, r, began, KeysOnly()).Each(batchKeys, do)
 }
 
 func keysOf(items []Item) []string {

@@ -134,7 +134,7 @@ func (w *worker[T]) claimFailed(n int, err error) error {
 	known := maps.Clone(w.running) // before the read, because jobs may end during it
 	w.mu.Unlock()
 	return w.retry(ctx, func(ctx context.Context) error {
-		claimed, err := w.list(ctx, kv.Prefix(runningKeys+w.name+"/"))
+		claimed, err := w.list(ctx, kv.Prefix(runningKeys+w.name+"/"), kv.AtLeast(w.seen)) // includes the fence
 		for _, p := range claimed {
 			if known[p.attempt()] == nil {
 				w.start(p)
@@ -164,10 +164,12 @@ func (w *worker[T]) fence(ctx context.Context) error {
 			return err
 		}
 		w.claimTime = min(time.Since(began), maxStep) // the first estimate
-		item, err := w.keys.Get(ctx, workerKeys+w.name)
-		if err != nil && !errors.Is(err, kv.ErrNotFound) {
+		// A wrapper of the store could make a Get stale.
+		items, err := w.keys.GetMany(ctx, workerKeys+w.name)
+		if err != nil {
 			return err
 		}
+		item := items[workerKeys+w.name]
 		w.version, w.seen = item.Version, item.ModRevision
 		if w.version == 0 { // the lease has ended, unless the key was deleted
 			txn.If = []kv.Compare{w.unfenced()}

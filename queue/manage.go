@@ -119,10 +119,15 @@ func (q Queue[T]) findWaiting(ctx context.Context, id string) (position, error) 
 	if err := q.validate(); err != nil {
 		return position{}, err
 	}
-	if _, err := q.keys().Get(ctx, valueKeys+id); err != nil { // saves the search for a job that has finished
+	// Unlike a Get, a Txn is fresh even through a wrapper of the store that adds Local or MaxStaleness.
+	now, err := q.keys().Txn(ctx, kv.Txn{If: []kv.Compare{kv.Exists(valueKeys + id)}})
+	if err != nil {
 		return position{}, err
 	}
-	for item, err := range q.keys().Scan(ctx, kv.Prefix(waitingKeys)) {
+	if !now.Succeeded { // saves the search for a job that has finished
+		return position{}, notDone(kv.ErrNotFound)
+	}
+	for item, err := range q.keys().Scan(ctx, kv.Prefix(waitingKeys), kv.AtLeast(now.Revision)) {
 		if err != nil {
 			return position{}, err
 		}
@@ -144,10 +149,11 @@ func (q Queue[T]) Purge(ctx context.Context, s State) (purged int64, err error) 
 		return 0, invalid("jobs that are running cannot be purged")
 	}
 	ranges, err := q.ranges(s)
-	var began kv.Revision
+	var now kv.TxnResult
 	if err == nil {
-		began, err = q.Store.Revision(ctx)
+		now, err = q.keys().Txn(ctx, kv.Txn{}) // a wrapper of the store could make Revision stale
 	}
+	began := now.Revision
 	tooLarge := func(err error) bool { return errors.Is(err, kv.ErrTooLarge) }
 	purge := func(jobs []kv.Item) error {
 		n, err := q.purgeSome(ctx, jobs, began)

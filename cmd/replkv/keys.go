@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -165,12 +166,14 @@ func (a *app) changed(deleted int64, rev kv.Revision) error {
 type deletionSteps struct {
 	kv.KV
 	first kv.Revision
+	count int // of the steps that have deleted keys
 }
 
 func (d *deletionSteps) DeleteRange(ctx context.Context, r kv.Range, opts ...kv.DeleteOption) (kv.DeleteResult, error) {
 	res, err := d.KV.DeleteRange(ctx, r, opts...)
-	if err == nil && d.first == 0 {
-		d.first = res.Revision
+	if err == nil && res.Deleted > 0 {
+		d.first = cmp.Or(d.first, res.Revision)
+		d.count++
 	}
 	return res, err
 }
@@ -188,7 +191,7 @@ func (a *app) delCommand() *cobra.Command {
 				return badUsage("an empty prefix would delete every key: delete them by their prefixes")
 			case prefix:
 				steps := &deletionSteps{KV: db}
-				if res, err = kv.ClearRange(ctx, steps, kv.Prefix(args[0])); steps.first != res.Revision {
+				if res, err = kv.ClearRange(ctx, steps, kv.Prefix(args[0])); steps.count > 1 {
 					fmt.Fprintf(a.err, "the deletion took several revisions; the last one with all keys is %d\n", steps.first-1)
 				}
 				if err != nil && res.Deleted > 0 {

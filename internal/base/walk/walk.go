@@ -14,8 +14,9 @@ type Range[R any] interface{ After(key string) R }
 // out all keys that were created later, wherever they are in the range, so writers cannot add to its batches. It reads
 // each batch at a new revision, so it may take longer than the store keeps its history.
 type Walk[Item any, R Range[R], Revision ~int64] struct {
-	// Scan yields up to limit items of r at the revision *at. If that is 0, it first sets *at to the current revision.
-	Scan func(r R, at *Revision, limit int) iter.Seq2[Item, error]
+	// Scan yields up to limit items of r at the revision *at. If that is 0, it first sets *at to the member's newest
+	// revision. It waits until the member has atLeast. If both are 0, the read is linearizable.
+	Scan func(r R, atLeast Revision, at *Revision, limit int) iter.Seq2[Item, error]
 	// Describe returns the key of an item, its value, and the revision that created the key.
 	Describe func(Item) (key string, value []byte, created Revision)
 	// Compacted is the error of Scan for a revision that has left the history.
@@ -23,7 +24,9 @@ type Walk[Item any, R Range[R], Revision ~int64] struct {
 
 	Rest  R        // has not been listed; the caller may change it between batches
 	Began Revision // defaults to the revision of the first batch
-	Bytes int      // a batch ends with the item that brings it to this size; 0 means no limit
+	// No batch is older than AtLeast or Began. One of them must be a fresh revision if the store's reads may be stale.
+	AtLeast Revision
+	Bytes   int // a batch ends with the item that brings it to this size; 0 means no limit
 
 	page int // the limit of the next Scan; it doubles until a batch is full, so that it overtakes any writer
 }
@@ -57,7 +60,7 @@ func (w *Walk[Item, R, Revision]) read(n int) (b Batch[Item, Revision], err erro
 	size := 0
 	for ; !b.Last; w.page = min(2*w.page, maxPage) {
 		empty := true
-		for item, err := range w.Scan(w.Rest, &b.At, w.page) {
+		for item, err := range w.Scan(w.Rest, max(w.AtLeast, w.Began, b.At), &b.At, w.page) {
 			if err != nil {
 				return b, err
 			}
@@ -76,7 +79,7 @@ func (w *Walk[Item, R, Revision]) read(n int) (b Batch[Item, Revision], err erro
 				return b, nil
 			}
 		}
-		if empty && len(b.Items) > 0 && b.At != 0 && b.At < w.Began { // a stale read does not show where the range ends
+		if empty && len(b.Items) > 0 && b.At != 0 && b.At < w.Began { // an application's own KV has ignored atLeast
 			return b, nil
 		}
 		b.Last = empty
