@@ -64,6 +64,10 @@ func (s *scene) streams() []stream {
 		{20, func() func() error { return s.write(s.anyMember(), s.newKey(scattered), write{expires: true}) }},
 		{hotRate, func() func() error { return s.write(s.leader, oldKey(s.calls%s.hot), write{}) }},
 		{jobs, s.enqueue},
+		{20, s.get},
+	}
+	for _, w := range s.story.writers {
+		all = append(all, w(s))
 	}
 	if s.compacting {
 		all = append(all, stream{10, func() func() error { return s.compact }})
@@ -126,12 +130,29 @@ func (s *scene) write(store kv.KV, key string, w write) func() error {
 		if errors.Is(err, kv.ErrUnknownIndex) && s.story.refuses {
 			return nil
 		}
+		if errors.Is(err, kv.ErrLeaseNotFound) && w.expires && s.story.resets {
+			return nil
+		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if err == nil && w.rev > s.latest[key].rev {
 			s.latest[key] = w
 		}
 		return err
+	}
+}
+
+// get reads a record, which may have been deleted.
+func (s *scene) get() func() error {
+	table := s.plain(s.anyMember())
+	key := oldKey(s.random.IntN(s.records))
+	return func() error {
+		return timed("Get", slowestRead, func() error {
+			if _, err := table.Get(s.Context(), key); !errors.Is(err, kv.ErrNotFound) {
+				return err
+			}
+			return nil
+		})
 	}
 }
 

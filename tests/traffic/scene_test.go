@@ -33,8 +33,9 @@ func newCluster(t *testing.T, members int) *replkvtest.Cluster {
 
 type order struct {
 	ID      string
-	Write   int // which call of the traffic has written it
-	Changes int // by Migrate
+	Write   int  // which call of the traffic has written it
+	Changes int  // by Migrate
+	Token   bool // it descends from a token that issueTokens has stored
 }
 
 type index = kv.Index[order]
@@ -62,6 +63,7 @@ type scene struct {
 
 	mu     sync.Mutex
 	latest map[string]write
+	tokens [families]string // the newest key of each family
 }
 
 // write is an acknowledged write of a record.
@@ -100,8 +102,11 @@ func (s *scene) plain(store kv.KV) kv.Table[order] {
 }
 
 func (s *scene) indexed(store kv.KV, indexes ...index) kv.IndexedTable[order] {
-	return kv.IndexedTable[order]{Store: store, Prefix: s.table(), Indexes: indexes}
+	return kv.IndexedTable[order]{Store: store, Prefix: s.table(), IndexPrefix: s.indexPrefix(), Indexes: indexes}
 }
+
+// indexPrefix sorts before the table, like the default in a tenant's Sub.
+func (s *scene) indexPrefix() string { return s.prefix + "_index/orders/" }
 
 func (s *scene) queue(store kv.Store) queue.Queue[int] {
 	return queue.Queue[int]{Store: store, Prefix: s.prefix + "mails/", MaxAttempts: 1}

@@ -19,7 +19,10 @@ var stories = []story{
 	{name: "repair", indexed: true, before: both, declared: [2][]index{both, {byID}},
 		operations: []operation{rebuild, verifyTable}},
 	{name: "indexed migration", indexed: true, before: both, declared: [2][]index{both, {byID}}, operations: []operation{migrateIndexed}},
-	{name: "table", indexed: true, before: both, declared: [2][]index{both, {byID}}, operations: []operation{clearTable}},
+	{name: "table", indexed: true, before: both, declared: [2][]index{both, {byID}}, writers: []writer{visitors, twins},
+		operations: []operation{clearTable}},
+	{name: "tenant", indexed: true, before: both, declared: [2][]index{both, {byID}}, writers: []writer{visitors, rotators, twins},
+		resets: true, operations: []operation{resetTenant}},
 	{name: "queue", jobs: true, operations: []operation{listJobs, moveJobs, purge, work}},
 	{name: "store", operations: []operation{export, list, mirror, listLayers, load, lock, backup, scrub, compact}},
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/replkv/replkv/examples/recipes"
 	"github.com/replkv/replkv/kv"
@@ -43,28 +44,64 @@ var migrateIndexed = operation{name: "Migrate with indexes",
 		s.checkIndex(byWrite)
 	}}
 
+// checkCleared checks that no record is older than the revision rev.
+func (s *scene) checkCleared(rev kv.Revision) {
+	for _, e := range s.stored() {
+		if e.CreateRevision <= rev {
+			s.Errorf("record %s from revision %d is left, want none up to %d", e.Key, e.CreateRevision, rev)
+		}
+	}
+}
+
 var clearRange = operation{name: "ClearRange (del --prefix)",
 	run: func(ctx context.Context, s *scene) error {
 		return errOf(kv.ClearRange(ctx, s.store, kv.Prefix(s.table())))
 	},
+	check: func(s *scene) { s.checkCleared(s.began) }}
+
+// resetTenant deletes a table together with its indexes, while tokens are exchanged.
+var resetTenant = operation{name: "ClearRange of a tenant",
+	prepare: (*scene).issueTokens,
+	run: func(ctx context.Context, s *scene) error {
+		res, err := kv.ClearRange(ctx, s.store, kv.Prefix(s.prefix))
+		s.began = res.Revision
+		time.Sleep(5 * roundTrip) // the traffic fills the table again
+		return err
+	},
 	check: func(s *scene) {
+		s.checkCleared(s.began)
 		for _, e := range s.stored() {
-			if e.CreateRevision <= s.began {
-				s.Errorf("record %s is left", e.Key)
+			if e.Value.Token {
+				s.Errorf("token %s is still valid", e.Key)
 			}
 		}
+		s.checkUnique()
+		s.checkIndex(byID)
 	}}
+
+// checkUnique checks that byID has no duplicate, and refuses one.
+func (s *scene) checkUnique() {
+	table := s.indexed(s.leader, both...)
+	value(table.Set(s.Context(), "first", order{ID: "probe"}))(s)
+	if _, err := table.Set(s.Context(), "second", order{ID: "probe"}); !errors.As(err, new(*kv.UniqueError)) {
+		s.Errorf("Set of a duplicate returns %v, want a UniqueError", err)
+	}
+	holders := map[string]string{}
+	for _, e := range s.stored() {
+		if holder := holders[e.Value.ID]; holder != "" {
+			s.Errorf("records %s and %s have the same unique value", holder, e.Key)
+		}
+		holders[e.Value.ID] = e.Key
+	}
+}
 
 var clearTable = operation{name: "Clear",
 	run: func(ctx context.Context, s *scene) error {
 		return s.indexed(s.store, s.story.declared[s.seed/2%2]...).Clear(ctx)
 	},
 	check: func(s *scene) {
-		for _, e := range s.stored() {
-			if e.ModRevision <= s.began {
-				s.Errorf("record %s is left", e.Key)
-			}
-		}
+		s.checkCleared(s.began)
+		s.checkUnique()
 		s.checkIndex(byID)
 		s.checkIndex(byWrite)
 	}}
@@ -81,7 +118,7 @@ func build(x index) operation {
 // rebuild finds rows missing, and a wrong row that leads to a hot record.
 var rebuild = operation{name: "Rebuild",
 	prepare: func(s *scene) {
-		value(kv.ClearRange(s.Context(), s.leader, kv.Prefix("_index/"+s.table()+"rows/id/")))(s)
+		value(kv.ClearRange(s.Context(), s.leader, kv.Prefix(s.indexPrefix()+"rows/id/")))(s)
 		value(s.indexed(s.leader, both...).Set(s.Context(), oldKey(0), order{ID: "wrong"}))(s)
 		value(s.plain(s.leader).Set(s.Context(), oldKey(0), order{ID: oldKey(0)}))(s)
 	},
@@ -114,7 +151,7 @@ var dropIndex = operation{name: "DropIndex (index drop)",
 	run: func(ctx context.Context, s *scene) error { return s.indexed(s.store).DropIndex(ctx, byWrite.Name) },
 	check: func(s *scene) {
 		s.checkRecords()
-		if n := value(s.leader.Count(s.Context(), kv.Prefix("_index/"+s.table()).After("_index/"+s.table()+"list")))(s); n > 0 {
+		if n := value(s.leader.Count(s.Context(), kv.Prefix(s.indexPrefix()).After(s.indexPrefix()+"list")))(s); n > 0 {
 			s.Errorf("%d keys of the index are left", n)
 		}
 	}}

@@ -79,6 +79,7 @@ func runAll(t *testing.T, set settings) {
 		for _, story := range stories {
 			t.Run(story.name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { story.run(t, set) }) })
 		}
+		t.Run("lookups", func(t *testing.T) { synctest.Test(t, func(t *testing.T) { lookUpAfterDeploy(t, set) }) })
 	})
 }
 
@@ -90,8 +91,13 @@ type story struct {
 	declared   [2][]index // by two releases of the application, which both write
 	jobs       bool       // the queue has a backlog, and most inserts go there
 	refuses    bool       // a unique index refuses the release that does not declare it, as documented
+	resets     bool       // the operation deletes the key that holds a new record's lease, which refuses that Set
+	writers    []writer
 	operations []operation
 }
+
+// A writer adds a stream to the traffic that all stories have.
+type writer func(*scene) stream
 
 type operation struct {
 	name    string // lists the functions and commands that it stands for
