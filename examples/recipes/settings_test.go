@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"unicode/utf8"
 
 	"github.com/replkv/replkv/encrypt"
 	"github.com/replkv/replkv/replkvtest"
@@ -55,6 +56,32 @@ func TestSettingsOutlastAValueOfAnotherKey(t *testing.T) {
 		stop()
 		if err := <-ended; !errors.Is(err, context.Canceled) {
 			t.Error(err)
+		}
+	})
+}
+
+func TestSettingsTypedByHand(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var logged strings.Builder
+		defer log.SetOutput(log.Writer())
+		log.SetOutput(&logged)
+		db, file := replkvtest.Open(t), filepath.Join(t.TempDir(), "settings")
+		used := make(chan map[string]string, 10)
+		go Follow(t.Context(), db, file, func(settings map[string]string) { used <- settings })
+		<-used
+		for _, step := range []struct{ typed, want string }{
+			{`"slow"`, "slow"}, {"fast", "fast"}, {"42", "42"}, {"null", "null"}, {`{"a": 1}`, `{"a": 1}`}, {`"open`, `"open`},
+			{"", ""}, {"grün", "grün"}, {"gr\xfcn", "grün"}, {"\"gr\xfcn\"", "grün"},
+		} {
+			if _, err := db.Set(t.Context(), "config/mode", []byte(step.typed)); err != nil {
+				t.Fatal(err)
+			}
+			if got, ok := (<-used)["mode"]; got != step.want || !ok {
+				t.Errorf("after %q, the setting is %q, want %q", step.typed, got, step.want)
+			}
+			if warned := strings.Contains(logged.String(), "key=mode"); warned == utf8.ValidString(step.typed) {
+				t.Errorf("after %q, the log has %q, want a warning only for invalid text", step.typed, logged.String())
+			}
 		}
 	})
 }
