@@ -20,6 +20,9 @@ const format1, format2, format3, format4 = "6bd86ab", "6b3ae34", "aab66e0c", "20
 // v050 is the commit of v0.5.0, which has format 4 too.
 const v050 = "36e8d115"
 
+// v060 is the commit of v0.6.0, which has format 5.
+const v060 = "44441d6e"
+
 // release contains the paths of a release's programs.
 type release struct{ replkv, load string }
 

@@ -65,6 +65,20 @@ func TestBesideFormat3(t *testing.T) { raiseFormat(runBeside(t, format3)) }
 func TestBesideFormat4(t *testing.T) { raiseFormat(goBack(runBeside(t, format4))) }
 func TestBesideV050(t *testing.T)    { raiseFormat(goBack(runBeside(t, v050))) }
 
+// TestBesideV060 has no format to raise, so a member can go back at any time.
+func TestBesideV060(t *testing.T) {
+	op := runBeside(t, v060)
+	c := op.members[2]
+	op.restart(c, op.next)
+	op.token.check()
+	op.restart(c, op.old)
+	op.lead(c)
+	op.until("member c: passed", op.old, "scrub", "c")
+	op.token.check()
+	op.checkLoads()
+	op.token.expire()
+}
+
 // goBack returns the last member to the earlier release after all have run this one, which must not raise the format by itself.
 func goBack(op *operator) *operator {
 	c := op.members[2]
@@ -79,6 +93,7 @@ func goBack(op *operator) *operator {
 func runBeside(t *testing.T, commit string) *operator {
 	op := startRollout(t, commit)
 	op.token = op.setExpiring("token")
+	op.token.readWithCombinedOptions()
 	a, b, c := op.members[0], op.members[1], op.members[2]
 	op.restart(a, op.next)
 	op.lead(a)

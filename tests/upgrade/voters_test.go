@@ -15,6 +15,7 @@ import (
 func TestRolloutWithVotersFromFormat3(t *testing.T) { rollOutWithVoters(t, format3) }
 func TestRolloutWithVotersFromFormat4(t *testing.T) { rollOutWithVoters(t, format4) }
 func TestRolloutWithVotersFromV050(t *testing.T)    { rollOutWithVoters(t, v050) }
+func TestRolloutWithVotersFromV060(t *testing.T)    { rollOutWithVoters(t, v060) }
 
 // rollOutWithVoters replaces the replicas of an earlier release with empty ones of this release, and those with
 // empty ones of the earlier release again. Like a Deployment, it stops an old replica as soon as a new one passes /readyz.
