@@ -25,6 +25,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/base/renewal"
 )
 
 // interval is how often the files are checked while they are in use. A file changed within the last
@@ -41,9 +42,9 @@ type Files struct {
 	begun   time.Time
 	next    atomic.Int64 // when to check the files again, in nanoseconds since begun
 	now     atomic.Pointer[loaded]
+	invalid atomic.Pointer[renewal.Error] // nil unless the files on disk could not be loaded
 
-	mu   sync.Mutex // held while reading the files; protects said
-	said string     // last error that was logged
+	mu sync.Mutex // held while reading the files
 }
 
 type loaded struct {
@@ -55,7 +56,8 @@ type loaded struct {
 
 // Load reads files in PEM or DER: a certificate with its chain, its key, and one or more files containing the
 // certificates of the trusted authorities. If the files later become invalid, Files logs the error
-// and keeps using the last valid ones. log may be nil.
+// and keeps using the last valid ones. A member that has them as its PeerTLS is degraded once that has lasted
+// for a minute. log may be nil.
 //
 // Either format may be encoded as base64. Byte order marks, UTF-16, indentation, lost line ends and the order of a chain
 // do not matter. A damaged PEM block is an error, so that a file with several authorities cannot lose one unnoticed.
@@ -120,7 +122,7 @@ func (f *Files) TLS() *tls.Config {
 		ClientAuth:             tls.RequireAndVerifyClientCert,
 		SessionTicketsDisabled: true, // otherwise, a resumed session would not be checked against new authorities
 		GetCertificate:         func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return f.current().cert, nil },
-		GetClientCertificate:   func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return f.current().cert, nil },
+		GetClientCertificate:   f.clientCertificate,
 	}
 	if f.hasList {
 		cfg.VerifyConnection = func(s tls.ConnectionState) error { return f.CheckRevoked(s.PeerCertificates) }
@@ -132,6 +134,14 @@ func (f *Files) TLS() *tls.Config {
 		return c, nil
 	}
 	return cfg
+}
+
+func (f *Files) clientCertificate(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+	cert := f.current().cert
+	if invalid := f.invalid.Load(); invalid != nil && request == renewal.Probe {
+		return cert, invalid
+	}
+	return cert, nil
 }
 
 // current returns the newest valid files. At most once per second, one caller checks for changes
@@ -149,7 +159,7 @@ func (f *Files) reload() {
 	raw, changed, err := f.read()
 	if err == nil {
 		if slices.EqualFunc(raw, f.now.Load().raw, bytes.Equal) {
-			f.said = ""
+			f.invalid.Store(nil)
 			return
 		}
 		if time.Since(changed).Abs() < interval {
@@ -158,13 +168,18 @@ func (f *Files) reload() {
 		var l *loaded
 		if l, err = f.parse(raw); err == nil {
 			f.now.Store(l)
-			f.said = ""
+			f.invalid.Store(nil)
 			f.log.Info("loaded new TLS files", "certificate", f.names[0], "expires", l.cert.Leaf.NotAfter)
 			return
 		}
 	}
-	if s := err.Error(); s != f.said {
-		f.said = s
+	invalid := &renewal.Error{Cause: err, Since: time.Now()}
+	before := f.invalid.Load()
+	if before != nil {
+		invalid.Since = before.Since
+	}
+	f.invalid.Store(invalid)
+	if before == nil || before.Cause.Error() != err.Error() {
 		f.log.Error("cannot load the new TLS files; still using the old ones", "error", err)
 	}
 }

@@ -23,6 +23,7 @@ func (m *member) serverCredentials() (credentials.TransportCredentials, error) {
 		if files, err = tlsfiles.LoadWithRevocations(m.log, m.crl, m.cert, m.key, m.ca, m.clientCA); err != nil {
 			return nil, err
 		}
+		m.clientTLS = files
 	}
 	creds := credentials.NewTLS(files.TLS())
 	if m.crl == "" {

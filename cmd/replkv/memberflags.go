@@ -38,9 +38,10 @@ type member struct {
 	foundID                      bool // id is not defaultID, and comes from the directory instead of from --id
 	https                        bool // an address asks for TLS
 
-	flags   *pflag.FlagSet
-	log     *slog.Logger
-	peerTLS *tlsfiles.Files // nil for plain text
+	flags     *pflag.FlagSet
+	log       *slog.Logger
+	peerTLS   *tlsfiles.Files // nil for plain text
+	clientTLS *tlsfiles.Files // like peerTLS, with the authorities of clients; nil without those
 }
 
 // isMember adds the flags in member to a command.

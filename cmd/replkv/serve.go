@@ -198,6 +198,11 @@ func (a *app) serve(ctx context.Context, m *member, o serveOptions) error {
 		return err
 	}
 	defer db.Close()
+	if m.clientTLS != nil {
+		watching, stopWatching := context.WithCancel(ctx)
+		defer stopWatching()
+		go bridge.Of(db).WatchCertificate(watching, m.clientCA, m.clientTLS.TLS(), m.clientTLS.CAs)
+	}
 	probes.opened.Store(new(metricsHandler(db)))
 	stopPage, err := o.page.Serve(db, a.serving)
 	if err != nil {

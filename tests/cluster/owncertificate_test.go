@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"log/slog"
+	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -15,6 +16,7 @@ import (
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/internal/testkit/process"
 	"github.com/replkv/replkv/internal/testkit/testcert"
+	"github.com/replkv/replkv/tlsfiles"
 )
 
 func TestMemberChecksItsOwnCertificate(t *testing.T) {
@@ -55,4 +57,43 @@ func TestMemberChecksItsOwnCertificate(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TestInvalidTLSFilesDegradeAMember replaces the certificate, and its key only later.
+func TestInvalidTLSFilesDegradeAMember(t *testing.T) {
+	t.Parallel()
+	for gap, alarm := range map[time.Duration]bool{45 * time.Second: false, 3 * time.Minute: true} {
+		dir := t.TempDir()
+		certFile, keyFile, nextKey, caFile := dir+"/member.crt", dir+"/member.key", dir+"/next.key", dir+"/ca.crt"
+		synctest.Test(t, func(t *testing.T) {
+			year := time.Now().AddDate(1, 0, 0)
+			authority := testcert.Issue(t, nil, x509.Certificate{NotAfter: year})
+			leaf := x509.Certificate{NotAfter: year, DNSNames: []string{"m0"}}
+			testcert.Write(t, authority, caFile, dir+"/ca.key")
+			testcert.Write(t, testcert.Issue(t, authority, leaf), certFile, keyFile)
+			files, err := tlsfiles.Load(nil, certFile, keyFile, caFile)
+			if err != nil {
+				t.Fatal(err)
+			}
+			c := NewCluster(t, 1, manual, patient(time.Second), WithConfig(func(_ int, cfg *replkv.Config) {
+				cfg.InsecurePeers = false
+				cfg.PeerTLS = files.TLS()
+				cfg.PeerCAs = files.CAs
+			}))
+			time.Sleep(50 * time.Second) // the member checks its files every minute
+			testcert.Write(t, testcert.Issue(t, authority, leaf), certFile, nextKey)
+			time.Sleep(gap)
+			h := c.DB(0).Status().Health
+			if named := h.State == replkv.Degraded && strings.Contains(h.Reason, "member.key"); named != alarm || !c.passesReadyz(0) {
+				t.Errorf("after %v, the member is %v, want it ready, and degraded: %v", gap, h, alarm)
+			}
+			if _, err := files.TLS().GetClientCertificate(&tls.CertificateRequestInfo{}); err != nil {
+				t.Errorf("a handshake fails: %v", err)
+			}
+			if err := os.Rename(nextKey, keyFile); err != nil {
+				t.Fatal(err)
+			}
+			c.within(0, replkv.Healthy, "")
+		})
+	}
 }

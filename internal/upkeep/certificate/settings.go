@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/replkv/replkv/internal/base/renewal"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 )
@@ -38,20 +39,20 @@ func (c Settings) Listener() *tls.Config {
 // Current returns the certificate that this member currently presents to its peers, or nil if
 // it has none.
 func (c Settings) Current() *tls.Certificate {
-	cert, _ := c.load() // Watch reports the error
+	cert, _ := c.load(renewal.NewRequest()) // Watch reports the error
 	return cert
 }
 
-func (c Settings) load() (*tls.Certificate, error) {
+// load returns a certificate together with an error only if that is a *renewal.Error.
+func (c Settings) load(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
 	switch t := c.TLS; {
 	case t == nil:
 	case t.GetClientCertificate != nil:
-		cert, err := t.GetClientCertificate(&tls.CertificateRequestInfo{Version: tls.VersionTLS13, SignatureSchemes: []tls.SignatureScheme{
-			tls.ECDSAWithP256AndSHA256, tls.ECDSAWithP384AndSHA384, tls.ECDSAWithP521AndSHA512, tls.Ed25519, tls.PSSWithSHA256}})
-		if err != nil {
+		cert, err := t.GetClientCertificate(request)
+		if err != nil && !errors.As(err, new(*renewal.Error)) {
 			return nil, err
 		}
-		return cert, nil
+		return cert, err
 	case len(t.Certificates) > 0:
 		return &t.Certificates[0], nil
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/failing"
+	"github.com/replkv/replkv/internal/base/renewal"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/transport"
 )
@@ -74,7 +75,9 @@ func (w *Watch) Check(own *tls.Certificate) {
 }
 
 // Run checks the current certificate until ctx is done.
-func (w *Watch) Run(ctx context.Context) { w.run(ctx, "the peer certificate", "the other members") }
+func (w *Watch) Run(ctx context.Context) {
+	w.run(ctx, "the peer certificate", "the other members", "could not load the peer certificate")
+}
 
 // RunOther is like Run, for a certificate that the application presents. Expiry includes it.
 func (w *Watch) RunOther(ctx context.Context, file string, cfg *tls.Config, cas func() *x509.CertPool) {
@@ -82,15 +85,29 @@ func (w *Watch) RunOther(ctx context.Context, file string, cfg *tls.Config, cas 
 	w.mu.Lock()
 	w.others = append(w.others, other)
 	w.mu.Unlock()
-	other.run(ctx, "a certificate", "callers")
+	other.run(ctx, "a certificate", "callers", "could not load the TLS files for "+file)
 }
 
-func (w *Watch) run(ctx context.Context, what, others string) {
+const (
+	// renewalTime is how long files may be invalid, because a renewal may write them one by one.
+	renewalTime = time.Minute
+	// recheckInvalid is how often such files are checked.
+	recheckInvalid = 5 * time.Second
+)
+
+// run uses failure as its name on the board.
+func (w *Watch) run(ctx context.Context, what, others, failure string) {
 	var warned time.Time
 	for ctx.Err() == nil {
 		next := time.Minute
-		own, err := w.settings.load()
-		w.failing.Report("could not load "+what, err)
+		own, err := w.settings.load(renewal.Probe)
+		if invalid, ok := errors.AsType[*renewal.Error](err); ok {
+			next = recheckInvalid
+			if time.Since(invalid.Since) < renewalTime {
+				err = nil
+			}
+		}
+		w.failing.Report(failure, err)
 		if cert := transport.Leaf(own); cert != nil {
 			w.Check(own)
 			expires := w.settings.expiry(cert)
