@@ -98,7 +98,10 @@ func (c *connection) askAll(ctx context.Context, s *survey, targets map[string]s
 				}
 				return
 			}
-			s.Answers[res.GetId()] = res
+			// If a member and a copy of it both answer, the one that does not work must not be hidden.
+			if other := s.Answers[res.GetId()]; other == nil || other.GetReady() || other.GetAddress() == res.GetAddress() {
+				s.Answers[res.GetId()] = res
+			}
 			if id != "" && res.GetId() != id {
 				s.Failures[addr] = dial.Reason{Text: "member " + res.GetId() + " answers there"}
 			}

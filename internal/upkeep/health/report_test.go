@@ -52,6 +52,17 @@ func TestReport(t *testing.T) {
 		"down": {func(s *Survey) { s.lose("c", errRefused) }, ClusterDegraded, "2 of 3", "start c again", false},
 		"down in replkv-etcd": {func(s *Survey) { s.lose("c", errRefused); s.Answers["a"].RunsEtcd = true },
 			ClusterDegraded, "2 of 3", "run: etcdctl member remove c.", false},
+		"a copy answers in place of the leader": {func(s *Survey) {
+			a := s.Answers["a"]
+			a.Address = "a:2"
+			a.Role = "candidate"
+			a.Ready = false
+			a.Health = string(Unavailable)
+			a.HealthCause = string(CauseNoQuorum)
+			a.HealthReason = "its directory is a copy"
+			a.HealthAdvice = "stop it"
+		},
+			ClusterDegraded, "member a: its directory is a copy", "stop it", true},
 		"another secret": {func(s *Survey) { s.lose("c", errOtherSecret) }, ClusterDegraded, "2 of 3", "the same secret", true},
 		"only the leader sees the secret": {func(s *Survey) { s.lose("c", errRefused).LastError = errOtherSecret.Error() },
 			ClusterDegraded, "2 of 3", "the same secret", true},

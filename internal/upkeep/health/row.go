@@ -172,9 +172,9 @@ func (c *cluster) running(row *Row, own *replkvv1.StatusResponse, peer *replkvv1
 		row.problem(TopicDisk, "its disk is "+diskText(own.GetDisk(), lacks), "%s%s", makeRoom(lacks, row.ID), lead)
 	case v.Cause == CauseDisk:
 		row.problem(TopicDisk, "its disk is "+own.GetDisk(), "check for a full or slow disk on %s%s", row.ID, lead)
-	case r.Leader != "" && isOwn(v):
+	case c.serves() && isOwn(v): // the leader may not have answered, for example because a copy has answered in its place
 		row.problem(v.topic(), v.Reason, "%s", v.Advice)
-	case r.Leader != "" && !own.GetReady(), isBehind(c.leader(), peer):
+	case c.serves() && !own.GetReady(), isBehind(c.leader(), peer):
 		row.problem(TopicBehind, "it is catching up", "wait until %s has caught up; run: replkv status --watch", row.ID)
 	case row.CertificateExpires != nil && row.CertificateExpires.Sub(r.Now) < c.Expiry:
 		row.problem(TopicCertificate, "its certificate expires soon", "renew the certificate of %s", row.ID)
