@@ -307,3 +307,20 @@ func TestStopOfAllIsQuick(t *testing.T) {
 		stops.Wait()
 	})
 }
+
+// TestShutdownWithoutALeaderWaitsForSlowAnswers leaves two voters that need each other, and answer late.
+func TestShutdownWithoutALeaderWaitsForSlowAnswers(t *testing.T) {
+	diskless(t, true, func(t *testing.T, c *Cluster, _ *membucket.Bucket) {
+		c.Lead(0)
+		c.Delay(1, 2, 300*time.Millisecond)
+		c.Delay(2, 1, 300*time.Millisecond)
+		c.kill(0)
+		i := 1
+		c.watch("an election", func() bool { i = 3 - i; return c.DB(i).Status().LeaderID == "" })
+		if err := c.in.Stop(i); !errors.Is(err, replkv.ErrNoSuccessor) {
+			t.Errorf("Shutdown has left one voter behind, and returned %v, want ErrNoSuccessor", err)
+		}
+		c.Heal()
+		c.Restart(i)
+	})
+}

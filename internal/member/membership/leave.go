@@ -94,10 +94,9 @@ func (g *Group) shutdownDelayNow(ctx context.Context, held bool) autopilot.Shutd
 	look, cancel := context.WithTimeout(ctx, g.allows(timeouts.LastLook))
 	defer cancel()
 	rows, answers := g.askRows(look, slices.DeleteFunc(g.Members(), func(m kv.Member) bool { return m.ID == g.cfg.ID }))
-	leader, _, _ := g.cfg.Node.Leader()
 	// The others may be busy although this process is not, so a silent one may need this vote, and cannot replace it.
 	hurried := ctx.Err() != nil && g.cfg.Busy.Allowance() > 0
-	late := hurried || (look.Err() != nil && (held || leader != ""))
+	late := hurried || look.Err() != nil
 	for i := range rows { // only the leader knows who refuses entries, so its objection stands while that is possible
 		rows[i].DiskFull = held && condition.Decode(answers[i]).Grade.NeedsRepair()
 		if rows[i].Gone && late && g.peers.Get(rows[i].ID).Err == nil { // it had no time to answer
