@@ -165,10 +165,15 @@ func (db *DB) newRevival() *membership.Revival {
 	return &membership.Revival{Used: r.HasData, Restore: r.Restore, Install: func(s *store.Store) error { return db.fsm.installRestored(db.trans, s) }}
 }
 
+// revived reports whether this member has restored a newly founded state by itself, from the newest data of its cluster.
+func (db *DB) revived(founded store.State) bool {
+	return db.uploader != nil && db.uploader.Revived(founded)
+}
+
 // awaitFirstBase waits while the archive withholds the member's readiness.
 func (db *DB) awaitFirstBase(ctx context.Context) error {
 	for db.uploader != nil && db.uploader.Report().Withholds {
-		if wait.Pause(ctx, db.ctx.Done(), 50*time.Millisecond) != nil || db.ctx.Err() != nil {
+		if wait.Pause(ctx, db.serving.Done(), 50*time.Millisecond) != nil || db.serving.Err() != nil {
 			return db.calls.Failed(ctx, "Ready", OutcomeNotDone, fmt.Errorf("the restored cluster has no base in the archive yet: %w", db.node.Ended(ctx, ctx)))
 		}
 	}
@@ -180,7 +185,7 @@ func (db *DB) newUploader() *timeline.Uploader {
 	if db.cfg.Archive.Bucket == nil {
 		return nil
 	}
-	return timeline.New(timeline.Config{ID: db.cfg.ID, Cluster: db.group.Cluster, Initializing: db.group.Unfinished, Archive: db.cfg.Archive, State: db.state, Log: db.dir.Log, Node: db.node, Dir: db.dir, LivenessMarkers: db.cfg.Archive.RestoreEmpty && db.cfg.Voters > 0,
+	return timeline.New(timeline.Config{ID: db.cfg.ID, Cluster: db.group.Cluster, Initializing: db.group.Unfinished, SoleVoter: db.isSoleVoter, Archive: db.cfg.Archive, State: db.state, Log: db.dir.Log, Node: db.node, Dir: db.dir, LivenessMarkers: db.cfg.Archive.RestoreEmpty && db.cfg.Voters > 0,
 		DirectoryIDs: db.group.Directories, Backup: db.withBackup, Generation: func() uint64 { return db.generation.Load().number },
 		FreeSpace: db.quota.Room, Truncate: func() { db.fsm.log.Ask() },
 		FollowerPollBytes: db.cfg.SnapshotLogBytes / 4, SmallLimits: db.cfg.edges().SmallPieces, Logger: db.log, Failing: db.failing})

@@ -66,8 +66,11 @@ func (db *DB) Backup(ctx context.Context, w io.Writer, opts ...ReadOption) (Back
 	if err := db.awaitOwnCluster(ctx, "Backup", &o); err != nil {
 		return BackupInfo{}, err
 	}
+	running, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(db.serving, func() { cancel(db.stopped()) })() // the archive's own backups go on during Close
 	var info BackupInfo
-	err := db.withBackup(ctx, func(s store.StreamInfo, write func(io.Writer) error) (err error) {
+	err := db.withBackup(running, func(s store.StreamInfo, write func(io.Writer) error) (err error) {
 		if info, err = backupInfo(s); err != nil {
 			return err
 		}

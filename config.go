@@ -240,7 +240,8 @@ type Config struct {
 	// reads, a store that is full or damaged, and a Reader do not wait, and may show expired keys.
 	//
 	// Some downtime never counts: the time for which the leader's machine is suspended, the time before a restore or Recover,
-	// and the time before the election of a leader that lacks this setting or is older than v0.5.0. If the last leader's clock
+	// and the time before the election of a leader that lacks this setting or is older than v0.5.0. The time before a restore
+	// through Archive.RestoreEmpty does count, unless Archive.Timeline is set. If the last leader's clock
 	// was behind its predecessor's last write, the first 10 s do not count, so that no time counts twice. After a clock has
 	// been ahead and was corrected, no downtime counts until the real time has reached the time that the wrong clock showed.
 	WallClockTTL bool

@@ -14,7 +14,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/replkv/replkv/internal/base/audit"
-	"github.com/replkv/replkv/internal/base/backlog"
 	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/failing"
@@ -94,6 +93,12 @@ type DB struct {
 	// from then on.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
+	// serving ends the application's calls. It is canceled with ctx, or earlier while Close completes the archive.
+	serving     context.Context
+	stopServing context.CancelCauseFunc
+
+	skipsArchive atomic.Bool // Close must not wait for the archive
+	completing   atomic.Bool // a Close has begun to complete the archive
 
 	wg      sync.WaitGroup // all goroutines of the DB
 	tearing atomic.Bool    // teardown has begun
@@ -197,10 +202,10 @@ func (db *DB) caughtUp(ctx context.Context) error {
 			}
 			continue
 		}
-		if id, _, _ := db.node.Leader(); id == "" && db.ctx.Err() == nil && errors.Is(err, context.Canceled) && !errors.Is(err, ErrNoLeader) {
+		if id, _, _ := db.node.Leader(); id == "" && db.serving.Err() == nil && errors.Is(err, context.Canceled) && !errors.Is(err, ErrNoLeader) {
 			return db.calls.Wrap("Ready", OutcomeNotDone, fmt.Errorf("%w (%w)", db.calls.NoLeader(), kv.Ended(ctx)))
 		}
-		if _, limited := ctx.Deadline(); limited || ctx.Err() != nil || db.ctx.Err() != nil {
+		if _, limited := ctx.Deadline(); limited || ctx.Err() != nil || db.serving.Err() != nil {
 			return err
 		}
 	}
@@ -274,106 +279,6 @@ func (db *DB) fatal(err error) {
 	if db.opened {
 		go db.teardown()
 	}
-}
-
-// Close stops the store immediately and releases all resources. Calls in progress return ErrClosed.
-// To avoid an election, call Shutdown instead. It is safe to call Close more than once.
-//
-// Close does not wait for the archive. If the directory does not outlast the process, as with Archive.RestoreEmpty, call
-// Shutdown, or the last writes are lost.
-//
-// If this is the only voter and there are leases, Close first commits the time that they have left. It
-// waits at most a second for that.
-//
-// Close waits for a slow disk while it makes progress, up to two minutes for each part of the store. If the disk
-// pauses for longer than Config.WriteDeadline, Close returns an error, and Open returns ErrDirLocked until the disk
-// has finished.
-//
-// Close ends all goroutines except one that the logger blocks. After a fatal disk error, goroutines and files that the
-// disk blocks remain until the process ends.
-func (db *DB) Close() error {
-	if len(db.node.Voters()) == 1 {
-		db.recordLeases(context.Background(), time.Second)
-	}
-	return db.close()
-}
-
-// recordLeases takes at most limit, and leaves half of ctx's time to the caller.
-func (db *DB) recordLeases(ctx context.Context, limit time.Duration) {
-	if end, ok := ctx.Deadline(); ok {
-		limit = min(limit, time.Until(end)/2)
-	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	if len(db.node.Voters()) == 1 {
-		db.leases.Seal()
-	}
-	db.leases.Record(ctx)
-}
-
-func (db *DB) close() error {
-	db.stop(ErrClosed)
-	db.teardown()
-	backlog.Flush(db.log)
-	db.mu.Lock()
-	defer db.mu.Unlock()
-	return db.closed
-}
-
-// ErrNoSuccessor means that Shutdown has stopped a voter whose vote should have moved to another replica. The cluster
-// tolerates one failure less, or has no quorum, until this member runs again with its directory or has been replaced.
-var ErrNoSuccessor = membership.ErrNoSuccessor
-
-// Shutdown waits for writes in progress and for the archive, transfers leadership, and closes the store. If ctx is done
-// first, it closes the store immediately and returns ctx's error. Call it before the gRPC server's
-// GracefulStop.
-//
-// With an archive, it succeeds only if a listing shows everything that this member has applied, or if a leader
-// remains that is not stopping. It waits for that until shortly before ctx's deadline. Without one, it waits 10 s,
-// and a leader up to 10 s more for its successor.
-//
-// With Config.Voters, it also hands this member's vote to a spare, if there is one. It waits for a
-// spare that is catching up until shortly before ctx's deadline. Allow 25 s, because several voters may
-// stop at once. With Archive.RestoreEmpty, it also waits that long for a successor if a member that is not
-// stopping would otherwise lose the quorum, or for 25 s without a deadline. It returns ErrNoSuccessor if
-// either wait fails, or if it cannot confirm in time that the others keep their quorum.
-//
-// With RestoreEmpty, Shutdown can wrongly return nil although the others need this member for their quorum. That happens if
-// this member knows no leader, and the others take more than 0.5 s to answer. In a very busy process, Shutdown without a
-// deadline can take about 33 s instead of 25 s. Give it a deadline.
-func (db *DB) Shutdown(ctx context.Context) error {
-	db.group.Stop()
-	db.session.Close()
-	err := db.session.Drain(ctx, db.ctx)
-	var unreplaced error
-	if err == nil {
-		db.recordLeases(ctx, 5*time.Second) // before the archive is finished, which needs it too
-		if db.uploader != nil && db.ctx.Err() == nil {
-			db.farewell.Store(db.uploader.Stop(ctx, db.group.TimeToLeave()))
-		}
-		unreplaced = db.group.Leave(ctx)
-		err = db.group.Resign(ctx)
-		if db.ctx.Err() == nil {
-			db.farewell.Load().Finish(ctx, db.group.Succeeded)
-		}
-		db.group.AwaitGoodbyes(ctx)
-	}
-	if err != nil {
-		err = call.WithCtx(ctx, err)
-	}
-	if unreplaced != nil {
-		err = errors.Join(err, fmt.Errorf("replkv: Shutdown: %w", unreplaced))
-	}
-	closed := db.close()
-	if db.uploader != nil && err == nil {
-		db.farewell.CompareAndSwap(nil, db.uploader.Stopped())
-	}
-	if unarchived := db.farewell.Load().Err(); unarchived != nil {
-		db.log.Warn("stopped although the archive may lack writes", "error", unarchived)
-		backlog.Flush(db.log)
-		err = errors.Join(err, fmt.Errorf("replkv: Shutdown: keep the directory, because no other member is known to take over, and %w", unarchived))
-	}
-	return errors.Join(err, closed)
 }
 
 // Each wait in teardown is limited, because operations on a hanging disk may never return. But the directory stays

@@ -152,14 +152,14 @@ func (db *DB) AcceptData(ctx context.Context) error {
 func (db *DB) keep(ctx context.Context, op string, do func(context.Context) error) error {
 	call, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(db.ctx, cancel)()
+	defer context.AfterFunc(db.serving, cancel)()
 	err := do(call)
 	switch {
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
 		return db.calls.Wrap(op, OutcomeNotDone, ctx.Err())
-	case db.ctx.Err() != nil:
+	case db.serving.Err() != nil:
 		err = db.stopped()
 	}
 	return db.calls.Wrap(op, OutcomeNotDone, err)
@@ -249,7 +249,7 @@ func (db *DB) facts(s *Status, members []health.Peer) *health.Facts {
 	if len(members) == 0 {
 		f.NotJoined, f.Refused = db.calls.NoLeader(), place.Refused
 	}
-	f.Pending, f.Unlocated, f.Held, f.Stopping = place.Pending, place.Unlocated, place.Held, place.Stopping
+	f.Pending, f.Unlocated, f.Held, f.Stopping = place.Pending, place.Unlocated, place.Held, place.Stopping || db.serving.Err() != nil
 	f.VotersIdle, f.Managed, f.Foreign = place.VotersIdle, db.group.Wanted() > 0, place.Foreign
 	f.Rivals = place.Rivals
 	if db.late != nil {

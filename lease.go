@@ -63,7 +63,7 @@ func (db *DB) KeepAliveOnce(ctx context.Context, id LeaseID) (time.Duration, err
 
 // KeepAlive keeps a lease alive until ctx is done or the lease ends. See kv.Lessor.
 func (db *DB) KeepAlive(ctx context.Context, id LeaseID) error {
-	return verbs.KeepAlive(ctx, db.ctx, db.cfg.RequestTimeout, func(ctx context.Context) (time.Duration, error) {
+	return verbs.KeepAlive(ctx, db.serving, db.cfg.RequestTimeout, func(ctx context.Context) (time.Duration, error) {
 		s, err := db.leaseState(ctx, "KeepAlive", id, true)
 		return s.TTL, err
 	}, nil)

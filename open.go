@@ -87,6 +87,7 @@ func open(cfg Config) (_ *DB, err error) {
 	db.busy = busy.NewMeter(timeouts.MostAllowance.Of(cfg.ElectionTimeout), timeouts.LatencyMemory.Of(cfg.ElectionTimeout), cfg.edges().Latency)
 	db.door = bridge.NewDoor(bridged{db})
 	db.ctx, db.cancel = context.WithCancelCause(context.Background())
+	db.serving, db.stopServing = context.WithCancelCause(db.ctx)
 	if err := db.open(); err != nil {
 		db.cancel(err)
 		return nil, fmt.Errorf("replkv: Open %s: %w", cfg.Dir, err)
@@ -246,7 +247,7 @@ func (db *DB) parts() {
 	db.group = db.newGroup()
 	db.readers = wait.NewPool(db.ctx)
 	db.certificate = certificate.NewWatch(db.cfg.ID, db.cfg.peerTLS(), db.log, db.failing)
-	db.calls = call.New(db.ctx, db.cfg.RequestTimeout, db.cfg.Addr == "", leaders{db.node, db.group, db.trans, db.certificate, db.cfg.Addr == ""})
+	db.calls = call.New(db.serving, db.cfg.RequestTimeout, db.cfg.Addr == "", leaders{db.node, db.group, db.trans, db.certificate, db.cfg.Addr == ""})
 	db.quota = quota.New(quota.Config{Bytes: db.cfg.QuotaBytes, Dir: db.dir, Node: db.node, Busy: db.busy, Logger: db.log, Failing: db.failing, Ctx: db.ctx,
 		Limit: db.calls.Limit, Readers: db.readers, Peer: db.group.Peer, Archived: db.cfg.Archive.Bucket != nil,
 		OnChange: func(exceeded bool, bytes int64) {
@@ -295,7 +296,7 @@ func (db *DB) newNode() *consensus.Node {
 		ElectionTimeout: db.cfg.ElectionTimeout, HeartbeatInterval: db.cfg.HeartbeatInterval, RequestTimeout: db.cfg.RequestTimeout,
 		QueueBytes: db.cfg.MaxInFlightBytes, TrailingLogBytes: db.cfg.TrailingLogBytes, TrailingLogs: db.cfg.edges().TrailingLogs,
 		Peers: db.trans, Log: db.dir.Log, State: db.state, Dir: db.dir, Busy: db.busy, Now: db.cfg.edges().Now, Logger: db.log,
-		WallClockLeases: leases, Vacancy: *hidden.Of(db.trans), Will: func() vacancy.Will { return db.group.Will() },
+		WallClockLeases: leases, Revived: db.revived, Vacancy: *hidden.Of(db.trans), Will: func() vacancy.Will { return db.group.Will() },
 		Stopping: func() bool { return db.group.Stopping() },
 		Ctx:      db.ctx, Go: db.background, Fatal: db.fatal})
 }

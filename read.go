@@ -80,7 +80,7 @@ func acceptsAnyAge(o *kv.ReadOptions) bool {
 // the call.
 func (db *DB) await(ctx context.Context, op string, o *kv.ReadOptions) error {
 	if !acceptsAnyAge(o) || (!o.Local && db.cfg.Addr == "") { // in a cluster, AtLeast needs no quorum
-		if err := db.awaitServing(ctx); err != nil && db.ctx.Err() == nil {
+		if err := db.awaitServing(ctx); err != nil && db.serving.Err() == nil {
 			return db.calls.Failed(ctx, op, OutcomeNotDone, err)
 		}
 	}
@@ -176,7 +176,7 @@ func (db *DB) readMany(ctx context.Context, keys []string, fn func(Item, error) 
 // readError returns the error for a failed read of the local state. Once the store has stopped, it
 // returns ErrClosed, unless err is about the data itself, such as ErrNotFound.
 func (db *DB) readError(op string, err error) error {
-	if db.ctx.Err() != nil && !errors.Is(err, ErrNotFound) && !errors.Is(err, ErrCompacted) && !errors.Is(err, ErrFutureRevision) && !errors.Is(err, ErrInvalidArgument) {
+	if db.serving.Err() != nil && !errors.Is(err, ErrNotFound) && !errors.Is(err, ErrCompacted) && !errors.Is(err, ErrFutureRevision) && !errors.Is(err, ErrInvalidArgument) {
 		err = db.stopped()
 	}
 	return db.calls.Wrap(op, OutcomeNotDone, db.needsRepair(err))
@@ -316,7 +316,7 @@ func pages(r Range, o kv.ScanOptions, yield func(Item, error) bool, read func(Ra
 // fromDisk returns the results of read, unless the call ends first. read may then keep running, so it
 // must not use the caller's memory. See wait.Offload for discard.
 func fromDisk[T any](ctx context.Context, db *DB, op string, read func() (T, error), discard func(T)) (T, error) {
-	limit := db.ctx
+	limit := db.serving
 	if op != "Scan" { // RequestTimeout does not apply to the pages of a scan
 		limit = db.calls.Limit(ctx)
 	}
@@ -447,7 +447,7 @@ func (e unserved) Is(target error) bool { return target == ErrNoLeader }
 
 // needsRepair returns err as an unserved if it is damage that another member can repair.
 func (db *DB) needsRepair(err error) error {
-	if _, already := errors.AsType[unserved](err); already || !errors.Is(err, ErrCorrupt) || db.ctx.Err() != nil || !db.dir.HasPeers() {
+	if _, already := errors.AsType[unserved](err); already || !errors.Is(err, ErrCorrupt) || db.serving.Err() != nil || !db.dir.HasPeers() {
 		return err
 	}
 	return unserved{err}

@@ -64,7 +64,7 @@ func (db *DB) snapshots(op string, o kv.ReadOptions) verbs.Store {
 		db.counts.reads.Add(1)
 		s := &snapshot{db: db, view: view, began: time.Now()}
 		tooOld := time.AfterFunc(maxTxnAge, func() { view.Close() })
-		closing := context.AfterFunc(db.ctx, func() { view.Close() })
+		closing := context.AfterFunc(db.serving, func() { view.Close() })
 		return s, func() {
 			tooOld.Stop()
 			closing()

@@ -54,7 +54,7 @@ func (db *DB) watch(ctx context.Context, o watch.Options) iter.Seq2[Change, erro
 		o := o // each loop determines its own start revision
 		err := db.beginWatch(ctx, &o)
 		if err == nil {
-			err = db.watchEnded(ctx, db.watches.Watch(ctx, db.ctx, o, func(c Change) bool { return yield(c, nil) }))
+			err = db.watchEnded(ctx, db.watches.Watch(ctx, db.serving, o, func(c Change) bool { return yield(c, nil) }))
 		}
 		if err != nil {
 			yield(Change{}, err)
@@ -89,7 +89,7 @@ func (db *DB) watchEnded(ctx context.Context, err error) error {
 		return nil
 	case ctx.Err() != nil:
 		err = call.WithCtx(ctx, err)
-	case db.ctx.Err() != nil:
+	case db.serving.Err() != nil:
 		err = db.stopped()
 	case errors.Is(err, ErrOverloaded):
 		db.counts.overloaded.Add(1)
@@ -127,7 +127,7 @@ func (l *WatchLoop) Add(ctx context.Context, r Range, deliver func(Change, error
 // Run delivers changes until ctx is done or deliver returns an error. It then ends all watches and
 // returns the error. Call it only once.
 func (l *WatchLoop) Run(ctx context.Context) error {
-	return l.db.watchEnded(ctx, l.loop.Run(ctx, l.db.ctx))
+	return l.db.watchEnded(ctx, l.loop.Run(ctx, l.db.serving))
 }
 
 // Stop ends the watch. It does not wait for a call to deliver that is already in progress.

@@ -101,6 +101,8 @@ type Insides struct {
 	Installed func() int
 	// Halt stops the store in the same way as a disk error.
 	Halt func(error)
+	// Abandon keeps Close from waiting for the archive, so that it can stand for a crash.
+	Abandon func()
 	// FirstIndex returns the index of the oldest entry in the log.
 	FirstIndex func() uint64
 	// Leaks describes any of the store's resources that still exist after Close, or returns "" if

@@ -69,7 +69,7 @@ func (n *Node) Commit(ctx context.Context, raw []byte) (res *command.BatchResult
 		return err
 	}, func(err error) bool {
 		return kv.OutcomeOf(err) == kv.OutcomeNotDone &&
-			(errors.Is(err, kv.ErrInvalidArgument) || errors.Is(err, kv.ErrTooLarge) || errors.Is(err, kv.ErrOverloaded))
+			(errors.Is(err, errSealed) || errors.Is(err, kv.ErrInvalidArgument) || errors.Is(err, kv.ErrTooLarge) || errors.Is(err, kv.ErrOverloaded))
 	})
 	switch {
 	case err == nil:

@@ -52,7 +52,7 @@ func downtime(c clock.State, replicated uint64, now time.Time) time.Duration {
 func whyUncounted(c clock.State, replicated uint64, now time.Time) string {
 	switch {
 	case c.Restored:
-		return "the store was restored, and the age of a backup never counts"
+		return "the store was restored by hand, or from a chosen timeline, and the age of a backup does not count"
 	case c == clock.State{}:
 		return "WallClockTTL needs format 4; raise the format with DB.Upgrade or \"replkv upgrade\""
 	case c.Proposed == 0 || c.Proposed+maxSkew < replicated: // for example, it has started in 1970
@@ -95,6 +95,9 @@ func (n *Node) proposeDowntime(term uint64) error {
 	if !n.Leads(term) {
 		return raft.ErrNotLeader
 	}
+	if old.Restored && n.cfg.Revived != nil && n.cfg.Revived(st) { // for a store without a disk, that is an ordinary restart
+		old.Restored = false
+	}
 	if st.CommandTerm == term && old.Led > 0 { // an earlier attempt has counted it
 		return nil
 	}
@@ -111,8 +114,10 @@ func (n *Node) proposeDowntime(term uint64) error {
 		return nil
 	}
 	first := min(len(granted), renewalsPerEntry)
+	// After a restore, the first command must raise the revision, whichever entry that is.
+	pausing := command.Envelope{TimeMillis: old.Proposed, FirstRevision: n.envelope().FirstRevision}
 	for some := range slices.Chunk(granted[first:], renewalsPerEntry) {
-		if err := n.renew(command.Envelope{TimeMillis: old.Proposed}, term, some, func(l leasetable.Lease) time.Duration { return l.TTL }); err != nil {
+		if err := n.renew(pausing, term, some, func(l leasetable.Lease) time.Duration { return l.TTL }); err != nil {
 			return err
 		}
 	}

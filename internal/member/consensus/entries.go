@@ -88,7 +88,7 @@ func (n *Node) Submit(ctx context.Context, raw []byte) Answer {
 	if why := n.cfg.Dir.Denies(condition.Grade.MayApply); why != nil { // the batch would have no result
 		return Answer{Err: notDone(fmt.Errorf("%w: the leader cannot apply entries: %v", kv.ErrNoLeader, why))}
 	}
-	return n.entries.submit(ctx, raw)
+	return n.seal.submit(ctx, raw, n.entries.submit)
 }
 
 func (q *entryQueue) submit(ctx context.Context, raw []byte) Answer {

@@ -44,6 +44,8 @@ type Config struct {
 
 	// WallClockLeases are the state's leases if the time without a leader counts against keys with a TTL, and otherwise nil.
 	WallClockLeases *leasetable.Table
+	// Revived reports whether the time since the end of a restored state counts like any other downtime. It may be nil.
+	Revived func(founded store.State) bool
 
 	// Vacancy lets the node replace a leader at once when its process has ended. It needs Will. Both may be nil.
 	Vacancy vacancy.Peers
@@ -94,6 +96,8 @@ type Node struct {
 	preVotes           *preVotes
 	applied, revisions waitList
 	down               chan struct{} // closed once raft has shut down
+
+	seal seal
 
 	counted  atomic.Uint64 // the latest term whose downtime has been counted
 	counting wait.Lock     // held while that is done

@@ -81,6 +81,9 @@ func (h *Handler) Leases(ctx context.Context, req *peerpb.LeasesRequest) (*peerp
 	if err := h.leads(); err != nil {
 		return nil, err
 	}
+	if h.cfg.Node.Sealed() { // the archive would lack a keep-alive
+		return nil, &kv.Error{Outcome: kv.OutcomeNotDone, Err: kv.ErrNoLeader}
+	}
 	return h.leases.Serve(ctx, req)
 }
 

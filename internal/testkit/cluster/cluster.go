@@ -212,6 +212,7 @@ func (c *Cluster) CrashTo(i int, left func(*disk.Mem) *disk.Mem) {
 	m.FS = left(m.FS)
 	close(saved)
 	m.Down = true
+	hook.Inspect(m.DB()).Abandon()
 	_ = m.DB().Close() // on the old disk, so the result does not matter
 }
 

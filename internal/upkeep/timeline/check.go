@@ -131,7 +131,7 @@ func (w *writer) publishCatalog(c *catalog.Catalog) {
 	w.nextFullCheck = time.Now().Add(checkInterval * time.Duration(1+len(own.Chunks)/chunksPerCheck))
 	w.update(func(*archive.Status) {
 		// A timeline can conflict with others only once it has data, so look for conflicts when its first data appears.
-		if before := w.planTimelines[own.Name]; w.cfg.Archive.RestoreEmpty && own.NewestObject() != nil && (before == nil || before.NewestObject() == nil) {
+		if before := w.planTimelines[own.Name]; own.NewestObject() != nil && (before == nil || before.NewestObject() == nil) {
 			wait.Wake(w.wakeDetector)
 		}
 		w.planTimelines = c.Listed

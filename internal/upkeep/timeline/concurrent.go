@@ -66,7 +66,12 @@ func (w *concurrentWriterDetector) detect(ctx context.Context, own string) error
 	}
 	marked, err := w.markConcurrentWriters(ctx, meta, own, append(meta.Descendants(own), catalog.New(meta, tips).GrownBranches(w.timelines, w.appeared, own)...))
 	alarm := catalog.New(marked, tips).Alarm(own, w.cfg.Archive)
-	w.update(func(*archive.Status) { w.alarm = alarm })
+	w.update(func(*archive.Status) {
+		w.alarm = alarm
+		if tips[own].NewestObject() != nil {
+			w.comparedTimeline = own
+		}
+	})
 	if err == nil {
 		w.previous, w.timelines = meta, tips
 	}

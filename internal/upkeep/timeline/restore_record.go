@@ -5,8 +5,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/upkeep/catalog"
+	"github.com/replkv/replkv/store"
 )
 
 // restoreRecord is the JSON record that a restore leaves in the member's data directory, to say where the data came from.
@@ -25,6 +27,13 @@ func (u *Uploader) loadRestoreRecord() (r restoreRecord) {
 		return restoreRecord{}
 	}
 	return r
+}
+
+// Revived reports whether an automatic restore on this member has founded this state, and no person has chosen its timeline.
+// The state is then the last one of the same service, and not a backup of any age.
+func (u *Uploader) Revived(founded store.State) bool {
+	o := u.loadRestoreRecord().Origin
+	return o.AutoRestored && o.FollowedTimeline == "" && u.cfg.Archive.Timeline == "" && founded.Revision == o.Revision+command.FoundingGap
 }
 
 // logWithBootstrapEntry is a restored member's raft log plus one synthetic entry, which holds the restored cluster's first

@@ -26,9 +26,13 @@ const (
 	finalListingTimeout = 2 * time.Second
 	// closeReserve is the time before Shutdown's deadline that is reserved for closing the member.
 	closeReserve = 250 * time.Millisecond
+	// ownElectionTimeout is how long a stopping sole voter waits until it leads.
+	ownElectionTimeout = time.Second
+	// closeAttempts is how many uploads may fail before Close takes the bucket to refuse. A single failure is common.
+	closeAttempts = 3
 )
 
-// Farewell is the final flush to the archive during a member's Shutdown. It succeeds if a bucket listing has returned
+// Farewell is the final flush to the archive during a member's Shutdown or Close. It succeeds if a bucket listing has returned
 // everything that the member has applied. It also succeeds if a leader remains that is not stopping, because that leader's
 // own Shutdown will do the same flush. A nil Farewell does nothing.
 type Farewell struct {
@@ -45,24 +49,58 @@ type Farewell struct {
 // Stop begins the final flush of a Shutdown. A leader uploads its writes while it still leads. Stop returns early enough to
 // leave the duration reserve for the rest of Shutdown, or half of the time until the deadline if that is less.
 func (u *Uploader) Stop(ctx context.Context, reserve time.Duration) *Farewell {
-	f, own := &Farewell{u: u, began: time.Now(), reserve: reserve}, u.boundaries.newest()
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout(ctx, reserve, defaultFlushTimeout))
 	defer cancel()
+	f := &Farewell{u: u, began: time.Now(), reserve: reserve}
+	f.flush(ctx, u.follows)
+	return f
+}
+
+// Complete is the whole final flush of a sole voter's Close. The member must not acknowledge writes any more. Complete
+// gives up when ctx is done, or the bucket refuses. It returns an error if the archive may lack writes.
+func (u *Uploader) Complete(ctx context.Context) error {
+	f := &Farewell{u: u, began: time.Now()}
+	before := u.failureCount()
+	own := f.flush(ctx, func() bool { return u.failureCount() >= before+closeAttempts })
+	return f.lacks(own)
+}
+
+func (u *Uploader) follows() bool { return !u.cfg.Node.Leads(u.cfg.State.State().CommandTerm) }
+
+func (u *Uploader) failureCount() int {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.failures
+}
+
+// flush waits until the archive has the member's present state, givesUp returns true, or ctx is done. It returns that state.
+func (f *Farewell) flush(ctx context.Context, givesUp func() bool) chunkBoundary {
+	u := f.u
+	u.awaitOwnElection(ctx)
+	own := u.boundaries.newest()
 	u.noteDivergence()
 	u.update(func(*archive.Status) { f.verifyCountAtStart = u.verifyCount })
 	u.stopping.Store(true)
-	follows := func() bool { return !u.cfg.Node.Leads(u.cfg.State.State().CommandTerm) }
-	f.await(ctx, func() bool { return follows() || f.isArchived(own) })
+	f.await(ctx, func() bool { return givesUp() || f.isArchived(own) })
 	tidy, cancel := context.WithTimeout(ctx, cleanupTimeout)
 	defer cancel()
-	for u.cleaningUp.Load() && !follows() && wait.Pause(tidy, nil, 10*time.Millisecond) == nil {
+	for u.cleaningUp.Load() && !givesUp() && wait.Pause(tidy, nil, 10*time.Millisecond) == nil {
 	}
 	if f.isArchived(own) {
 		last, cancel := context.WithTimeout(ctx, finalListingTimeout)
 		defer cancel()
 		u.markRestoredClusters(last)
 	}
-	return f
+	return own
+}
+
+// awaitOwnElection lets a sole voter that has just started become the leader. Only then has it applied its whole log. If
+// it stopped during that election, it might store an owner record without data, which keeps the next member from starting.
+func (u *Uploader) awaitOwnElection(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, min(ownElectionTimeout, stepTimeout(ctx, ownElectionTimeout, ownElectionTimeout)))
+	defer cancel()
+	for u.cfg.SoleVoter() && u.follows() && wait.Pause(ctx, nil, time.Millisecond) == nil {
+	}
 }
 
 // Stopped is used instead of Stop if the member has already stopped, for example after a failure. The result uploads
@@ -142,7 +180,11 @@ func (f *Farewell) Err() error {
 	if f == nil || f.handedOver.Load() {
 		return nil
 	}
-	own := f.u.boundaries.newest()
+	return f.lacks(f.u.boundaries.newest())
+}
+
+// lacks returns an error if the archive may lack writes up to own.
+func (f *Farewell) lacks(own chunkBoundary) error {
 	shown := f.isArchived(own) || own.state.CommandTerm == 0 // a member that has never had a leader has nothing to archive
 	f.u.mu.Lock()
 	defer f.u.mu.Unlock()

@@ -24,6 +24,7 @@ type archiveHealth struct {
 	// restored until its first base backup. polled is true once the member has tried to find that out.
 	awaitsFirstBase, polled bool
 	alarm                   catalog.Alarm
+	comparedTimeline        string        // the own timeline, once this leader has computed alarm from a listing with its data
 	livenessAlarm           catalog.Alarm // set if too many liveness markers cannot be deleted
 	publishedSuspectUpTo    uint64        // the highest savedState.SuspectUpTo that needs no further marker in the archive
 	successor               string        // the timeline of a restored cluster that has replaced this one; set only without a leader
@@ -78,6 +79,9 @@ func (u *Uploader) Report() Report {
 	case leads && (!u.status.Uploading || (u.archived.state.Revision < u.inheritedRevision && u.errs[uploadTask] == nil)):
 		// A new leader cannot know how old the writes are that its predecessor has not archived.
 		r.Exposed = catalog.ErrNewLeader
+	case leads && u.comparedTimeline != u.status.Timeline && u.errs[uploadTask] == nil:
+		// After a recovery, the new timeline is a second branch, and a restore fails until the other one is retired.
+		r.Exposed = errors.New("this leader has not looked for other branches in the archive yet")
 	case unproven && u.cfg.Archive.RestoreEmpty:
 		r.Exposed = errors.New("this member has not tried its keys on the archive yet")
 	}

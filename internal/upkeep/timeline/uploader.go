@@ -43,6 +43,8 @@ type Config struct {
 	Cluster func() [16]byte
 	// Initializing reports whether a new cluster has yet to upgrade its data format, or to commit its history ID.
 	Initializing func() bool
+	// SoleVoter reports whether this member is its cluster's only voter.
+	SoleVoter func() bool
 	// LivenessMarkers makes the member upload liveness markers while it leads or knows no leader. They keep empty members
 	// from restoring a second cluster.
 	LivenessMarkers bool
@@ -89,7 +91,7 @@ type Uploader struct {
 	decryption      decryptionCheck
 	lastEntryAtOpen raft.Log // only its index and its term are used
 	wake            chan struct{}
-	// stopping is set once Shutdown has begun. flushesAlone is set if no other leader takes over, so that this member must
+	// stopping is set once the final flush has begun. flushesAlone is set if no other leader takes over, so that this member must
 	// upload its last writes itself.
 	stopping, flushesAlone atomic.Bool
 	cleaningUp             atomic.Bool // pruning or a base backup is running that makes the next restore faster
@@ -109,6 +111,7 @@ type Uploader struct {
 	verifyCount   int    // how often verified has been updated
 	errs          map[backgroundTask]error
 	lastFailure   error // the error of a chunk or base backup upload that has not succeeded since
+	failures      int   // how often such an upload has failed
 	// baseListedAt is when the writer last continued from a base backup that had no chunks after it, so that a backlog
 	// followed.
 	baseListedAt time.Time
@@ -276,6 +279,9 @@ func (u *Uploader) report(ctx context.Context, t backgroundTask, err error) bool
 			u.errs[t] = err
 			if t == uploadTask || t == baseTask {
 				u.lastFailure = cmp.Or(u.errs[uploadTask], u.errs[baseTask])
+				if err != nil {
+					u.failures++
+				}
 			}
 		})
 	}

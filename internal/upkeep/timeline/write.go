@@ -72,6 +72,7 @@ func (u *Uploader) write(ctx context.Context, term uint64) {
 	u.update(func(s *archive.Status) {
 		*s, u.alarm, u.inheritedRevision = archive.Status{Uploading: w.leads(), Gaps: s.Gaps}, catalog.Alarm{}, inherited
 		u.archived = (chunkBoundary{at: w.began})
+		u.comparedTimeline = ""
 		if !u.saved.BehindSince.IsZero() && u.saved.BehindSince.Before(w.began) {
 			u.archived.at = u.saved.BehindSince
 		}
@@ -179,7 +180,7 @@ func (w *writer) startDueJobs(ctx context.Context, works bool) error {
 	case w.baseResult != nil:
 	case !policy.BaseDue(meta.WithOwnRecord(w.record), w.plan):
 		w.report(ctx, baseTask, nil) // clear the error of a failed backup that is no longer needed
-	case w.cfg.Failing.Pause(string(baseTask)) > 0:
+	case w.cfg.Failing.Pause(string(baseTask)) > 0 && (w.plan != nil || !w.stopping.Load()): // the final flush has its own backoff
 	default:
 		if w.plan != nil && st.Index <= w.plan.Timeline.SuspectUpTo {
 			// A backup at this log index would be suspect too, so append an entry first.

@@ -1,0 +1,148 @@
+package replkv
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/backlog"
+	"github.com/replkv/replkv/internal/member/call"
+	"github.com/replkv/replkv/internal/member/membership"
+)
+
+// This file has the two ways in which an application stops a store. Both end with teardown.
+
+// Close stops the store and releases all resources. Calls in progress return ErrClosed at once.
+// To avoid an election, call Shutdown instead. It is safe to call Close more than once.
+//
+// If this is the only voter and there are leases, Close first commits the time that they have left. It
+// waits at most a second for that.
+//
+// If this is the only voter and it has an archive, Close then uploads all acknowledged writes. It waits at most 5 s for
+// that, and less if the bucket refuses. If writes remain, it logs a warning, but returns no error. Shutdown can wait
+// longer, and returns one. Close does not wait for the archive once Shutdown has been called, or the store has failed.
+//
+// Close waits for a slow disk while it makes progress, up to two minutes for each part of the store. If the disk
+// pauses for longer than Config.WriteDeadline, Close returns an error, and Open returns ErrDirLocked until the disk
+// has finished.
+//
+// Close ends all goroutines except one that the logger blocks. After a fatal disk error, goroutines and files that the
+// disk blocks remain until the process ends.
+func (db *DB) Close() error {
+	switch {
+	case !db.isSoleVoter():
+	case db.uploader == nil || db.skipsArchive.Load():
+		db.recordLeases(context.Background(), time.Second)
+	default:
+		db.completeArchive()
+	}
+	return db.close()
+}
+
+func (db *DB) isSoleVoter() bool {
+	voters := db.node.Voters()
+	return len(voters) == 1 && string(voters[0].ID) == db.cfg.ID
+}
+
+// closeUploadLimit is how long Close waits for the archive.
+const closeUploadLimit = 5 * time.Second
+
+// completeArchive ends all calls, and uploads the acknowledged writes. It does nothing if the store has stopped.
+func (db *DB) completeArchive() {
+	if !db.completing.CompareAndSwap(false, true) {
+		<-db.ctx.Done() // a second Close must not interrupt the first
+		return
+	}
+	if db.ctx.Err() != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(db.ctx, closeUploadLimit)
+	defer cancel()
+	db.stopServing(ErrClosed)
+	db.node.Seal(ctx)
+	db.recordLeases(ctx, time.Second)
+	if err := db.uploader.Complete(ctx); err != nil {
+		db.log.Warn("stopped although the archive may lack writes", "error", err)
+	}
+}
+
+// recordLeases takes at most limit, and leaves half of ctx's time to the caller.
+func (db *DB) recordLeases(ctx context.Context, limit time.Duration) {
+	if end, ok := ctx.Deadline(); ok {
+		limit = min(limit, time.Until(end)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	if len(db.node.Voters()) == 1 {
+		db.leases.Seal()
+	}
+	db.leases.Record(ctx)
+}
+
+func (db *DB) close() error {
+	db.stop(ErrClosed)
+	db.teardown()
+	backlog.Flush(db.log)
+	db.mu.Lock()
+	defer db.mu.Unlock()
+	return db.closed
+}
+
+// ErrNoSuccessor means that Shutdown has stopped a voter whose vote should have moved to another replica. The cluster
+// tolerates one failure less, or has no quorum, until this member runs again with its directory or has been replaced.
+var ErrNoSuccessor = membership.ErrNoSuccessor
+
+// Shutdown waits for writes in progress and for the archive, transfers leadership, and closes the store. If ctx is done
+// first, it closes the store immediately and returns ctx's error. Call it before the gRPC server's
+// GracefulStop.
+//
+// With an archive, it succeeds only if a listing shows everything that this member has applied, or if a leader
+// remains that is not stopping. It waits for that until shortly before ctx's deadline. Without one, it waits 10 s,
+// and a leader up to 10 s more for its successor.
+//
+// With Config.Voters, it also hands this member's vote to a spare, if there is one. It waits for a
+// spare that is catching up until shortly before ctx's deadline. Allow 25 s, because several voters may
+// stop at once. With Archive.RestoreEmpty, it also waits that long for a successor if a member that is not
+// stopping would otherwise lose the quorum, or for 25 s without a deadline. It returns ErrNoSuccessor if
+// either wait fails, or if it cannot confirm in time that the others keep their quorum.
+//
+// In a very busy process, Shutdown without a deadline can take about 33 s instead of 25 s. Give it a deadline.
+func (db *DB) Shutdown(ctx context.Context) error {
+	db.skipsArchive.Store(true)
+	db.group.Stop()
+	db.session.Close()
+	err := db.session.Drain(ctx, db.ctx)
+	var unreplaced error
+	if err == nil {
+		if db.uploader != nil && db.isSoleVoter() && len(db.group.Members()) == 1 { // no other member would archive a later write
+			db.node.Seal(ctx)
+		}
+		db.recordLeases(ctx, 5*time.Second) // before the archive is finished, which needs it too
+		if db.uploader != nil && db.ctx.Err() == nil {
+			db.farewell.Store(db.uploader.Stop(ctx, db.group.TimeToLeave()))
+		}
+		unreplaced = db.group.Leave(ctx)
+		err = db.group.Resign(ctx)
+		if db.ctx.Err() == nil {
+			db.farewell.Load().Finish(ctx, db.group.Succeeded)
+		}
+		db.group.AwaitGoodbyes(ctx)
+	}
+	if err != nil {
+		err = call.WithCtx(ctx, err)
+	}
+	if unreplaced != nil {
+		err = errors.Join(err, fmt.Errorf("replkv: Shutdown: %w", unreplaced))
+	}
+	closed := db.close()
+	if db.uploader != nil && err == nil {
+		db.farewell.CompareAndSwap(nil, db.uploader.Stopped())
+	}
+	if unarchived := db.farewell.Load().Err(); unarchived != nil {
+		db.log.Warn("stopped although the archive may lack writes", "error", unarchived)
+		backlog.Flush(db.log)
+		err = errors.Join(err, fmt.Errorf("replkv: Shutdown: keep the directory, because no other member is known to take over, and %w", unarchived))
+	}
+	return errors.Join(err, closed)
+}
