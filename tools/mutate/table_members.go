@@ -123,7 +123,7 @@ var ofMembers = []mutant{
 	},
 	{
 		name: "a voter stops without waiting for its successor",
-		file: "db.go",
+		file: "close.go",
 		old:  "db.group.Leave(ctx)",
 		new:  "",
 		by:   trial{pkg: "tests/cluster", run: "^TestAllVotersLeaveAtOnce$", why: `no leader`},
