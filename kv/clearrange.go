@@ -17,9 +17,10 @@ const futilePasses = 3
 // after that instant. If it fails, the result says what has been deleted so far, and you can call it again.
 //
 // There is one exception. ClearRange ends with one deletion of all of r, which the store refuses if writers have added
-// more keys than a transaction may delete, or if the caller may write only a part of r. ClearRange then goes through r
-// again. If three such passes do not shrink the rest, it returns nil, and only the keys that existed at its start are
-// certain to be gone. If that can happen to a range with an [IndexedTable], call [IndexedTable.Build] afterwards.
+// more keys during the call than one deletion can hold. That is MaxTxnOps, and fewer on a full disk. It is none if the
+// caller may write only a part of r. ClearRange then goes through r again. If three such passes do not shrink the rest,
+// it returns nil, and only the keys that existed at its start are certain to be gone. If r has an [IndexedTable], call
+// [IndexedTable.Build] afterwards, which returns at once unless that has happened.
 func ClearRange(ctx context.Context, s KV, r Range) (DeleteResult, error) {
 	c := clearing{store: s, whole: r, step: firstClear, limit: firstClear}
 	err := c.run(ctx)

@@ -212,20 +212,18 @@ func ExampleClearRange() {
 func ExampleTable_Migrate() {
 	withStore(func(ctx context.Context, db *replkv.DB) {
 		type User struct {
-			Email  string   // the old form
-			Emails []string // the new form
-			Visits int
+			Cents   int    // the old field
+			Balance string // the new field
+			Visits  int
 		}
 		change := func(u User) User {
-			if u.Emails == nil {
-				u.Emails = []string{u.Email}
-			}
+			u.Balance = fmt.Sprintf("%.2f", float64(u.Cents)/100)
 			return u
 		}
 		users := replkv.Table[User]{Store: db, Prefix: "users/"}
-		_, err := users.Set(ctx, "ann", User{Email: "ann@example.com"})
+		_, err := users.Set(ctx, "ann", User{Cents: 100})
 		check(err)
-		_, err = users.Set(ctx, "bob", User{Email: "bob@example.com"})
+		_, err = users.Set(ctx, "bob", User{Cents: 250})
 		check(err)
 
 		// Each write applies change, because Migrate may skip a record that is written while it runs.
@@ -242,17 +240,17 @@ func ExampleTable_Migrate() {
 		err = users.Migrate(ctx, "migrations/2", change)
 		check(err)
 
-		// The field Email may be removed only if this prints nothing.
+		// The field Cents may be removed only if this prints nothing.
 		for e, err := range users.Scan(ctx, replkv.All()) {
 			check(err)
-			if e.Value.Emails == nil {
-				fmt.Println(e.Key, "still needs the field Email")
+			if e.Value != change(e.Value) {
+				fmt.Println(e.Key, "has not been converted")
 			}
 		}
 		bob, err := users.Get(ctx, "bob")
-		fmt.Println(bob.Value.Emails, err)
+		fmt.Println(bob.Value.Balance, err)
 	})
-	// Output: [bob@example.com] <nil>
+	// Output: 2.50 <nil>
 }
 
 func ExampleSubStore() {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/replkv/replkv/internal/base/sealed"
 	"github.com/replkv/replkv/internal/base/walk"
@@ -90,8 +91,8 @@ func (t IndexedTable[T]) endSweep(ctx context.Context, name string, began Revisi
 	return err
 }
 
-// sweep goes through the next n rows, and stores its progress. It returns true if it has ended the sweep.
-func (p tidyStep[T]) sweep(ctx context.Context, flag Item, n int) (ended bool, err error) {
+// sweep goes through tidyRows rows, or through least if that is more. It returns true if it has ended the sweep.
+func (p tidyStep[T]) sweep(ctx context.Context, flag Item, least int) (ended bool, err error) {
 	t, x := p.table, p.index
 	stored, err := optional(p.at.Get(t.sweepKey(x.Name)))
 	if err != nil {
@@ -101,28 +102,51 @@ func (p tidyStep[T]) sweep(ctx context.Context, flag Item, n int) (ended bool, e
 	if json.Unmarshal(stored.Value, &progress) != nil {
 		progress = sweepProgress{Flag: flag.ModRevision}
 	}
-	var rows []Item
-	for row, err := range p.at.Scan(Prefix(x.prefix).After(x.prefix+string(progress.After)), Limit(n)) {
+	began := time.Now()
+	saved := stored.ModRevision
+	for done, n := 0, tidyRows; n > 0; n = min(least-done, batchKeys) {
+		rows, err := p.sweepAfter(ctx, string(progress.After), n)
 		if err != nil {
 			return false, err
 		}
-		rows = append(rows, row)
-	}
-	if len(rows) > 0 {
-		if err := walk.Divide(rows, fewerMayFit, func(rows []Item) error { return p.sweepRows(ctx, rows) }); err != nil {
+		if len(rows) < n {
+			return true, t.endSweep(ctx, x.Name, progress.Flag)
+		}
+		progress.After = []byte(rows[n-1].Key[len(x.prefix):])
+		if saved, err = t.saveSweep(ctx, x.Name, progress, saved); err != nil {
 			return false, err
 		}
+		if done == 0 && time.Since(began) < quickRows {
+			least = max(least, n+batchKeys)
+		}
+		done += n
 	}
-	if len(rows) < n {
-		return true, t.endSweep(ctx, x.Name, progress.Flag)
-	}
-	progress.After = []byte(rows[n-1].Key[len(x.prefix):])
+	return false, nil
+}
+
+// saveSweep stores progress, unless another process has stored its own since the revision before.
+func (t IndexedTable[T]) saveSweep(ctx context.Context, name string, progress sweepProgress, before Revision) (Revision, error) {
 	raw, _ := json.Marshal(progress) // cannot fail for these types
-	_, err = commitTxn(ctx, t.Store, Txn{
-		If:   []Compare{Exists(flag.Key), RevisionIs(t.sweepKey(x.Name), stored.ModRevision)}, // another process may be further
-		Then: []Op{SetOp(t.sweepKey(x.Name), raw)},
+	res, err := commitOrConflict(ctx, t.Store, Txn{
+		If:   []Compare{Exists(t.sweepFlag(name)), RevisionIs(t.sweepKey(name), before)},
+		Then: []Op{SetOp(t.sweepKey(name), raw)},
 	})
-	return false, err
+	return res.Revision, err
+}
+
+// sweepAfter sweeps up to n rows that follow a row, and returns them.
+func (p tidyStep[T]) sweepAfter(ctx context.Context, after string, n int) (rows []Item, err error) {
+	prefix := p.index.prefix
+	for row, err := range p.at.Scan(Prefix(prefix).After(prefix+after), Limit(n)) {
+		if err != nil {
+			return nil, err
+		}
+		rows = append(rows, row)
+	}
+	if len(rows) == 0 {
+		return nil, nil
+	}
+	return rows, walk.Divide(rows, fewerMayFit, func(rows []Item) error { return p.sweepRows(ctx, rows) })
 }
 
 // sweepRows tries once to sweep the rows. It returns errLeft unless that has worked for all of them.

@@ -26,8 +26,11 @@ const (
 	tidyRevisions = 1000
 	// tidyTime limits a step, and so does half of the time that the lookup has left.
 	tidyTime = 250 * time.Millisecond
-	// A step sweeps at least tidyRows rows, and at most batchKeys.
-	tidyRows = 2 * tidyMarks
+	// A step begins with batches whose reads take one round trip, so that it achieves something in a short time.
+	tidyRows      = 2 * tidyMarks
+	tidyMarkBatch = fetchKeys/2 - 1 // each mark needs two keys, and so does the batch
+	// A step whose first rows have taken less than quickRows sweeps batchKeys more.
+	quickRows = 10 * time.Millisecond
 )
 
 // tidying has a tidiedIndex for each index on which a lookup in this process is taking a step. Concurrent steps would
@@ -107,7 +110,7 @@ func (p tidyStep[T]) take(ctx context.Context, marks []string) (done bool, err e
 	swept := flag.Key == ""
 	if !swept {
 		// Each mark can add an obsolete row, so the sweep must be faster than the writers.
-		swept, err = p.sweep(ctx, flag, min(max(2*len(some), tidyRows), batchKeys))
+		swept, err = p.sweep(ctx, flag, 2*len(some))
 	}
 	return marksDone && len(some) == len(marks) && copiesDone && swept, err
 }
@@ -115,7 +118,7 @@ func (p tidyStep[T]) take(ctx context.Context, marks []string) (done bool, err e
 // someMarks returns the marks for one step. Each lookup reads all marked records. With a fixed number, frequent writers
 // could outrun rare lookups, until each lookup read the whole table. The place is random, because marks may be stuck.
 func someMarks(marks []string) []string {
-	n := min(max(batchKeys, len(marks)/4), len(marks))
+	n := min(max(batchKeys, len(marks)/2), len(marks))
 	return marks[rand.IntN(len(marks)-n+1):][:n]
 }
 
@@ -123,7 +126,7 @@ func someMarks(marks []string) []string {
 func (p tidyStep[T]) catchUp(ctx context.Context, prefix string, notes []string) (done bool, err error) {
 	done = true
 	stale := p.table.stalePrefix(p.index.Name)
-	for batch := range slices.Chunk(notes, batchKeys) {
+	for batch := range slices.Chunk(notes, tidyMarkBatch) {
 		err := walk.Divide(batch, fewerMayFit, func(keys []string) error {
 			job := p.table.catchUpJob(p.index.boundIndex, p.index.First, prefix)
 			for _, key := range keys {

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/replkvtest"
 	"github.com/replkv/replkv/tuple"
@@ -53,7 +54,7 @@ func TestLookupsWithShortDeadlinesMakeAnIndexReady(t *testing.T) {
 // TestLookupAnswersFirstAndSweepsLittle counts the records that each lookup decodes before and after its answer.
 func TestLookupAnswersFirstAndSweepsLittle(t *testing.T) {
 	onBoth(t, func(t *testing.T, s kv.KV) {
-		afterDeploy(t, s, 400)
+		afterDeploy(t, s, 1500)
 		decoded := 0
 		counting := byAge
 		counting.Values = func(u user) []string {
@@ -70,8 +71,8 @@ func TestLookupAnswersFirstAndSweepsLittle(t *testing.T) {
 					t.Fatalf("the answer comes after %d records, want at most 2: %v", decoded, err)
 				}
 			}
-			if decoded > 150 {
-				t.Fatalf("one lookup has read %d of 400 records, want at most 150", decoded)
+			if decoded > 400 {
+				t.Fatalf("one lookup has read %d of 1500 records, want at most 400", decoded)
 			}
 		}
 	})
@@ -115,6 +116,27 @@ func TestConcurrentLookupsTakeOneStep(t *testing.T) {
 		lookups.Wait()
 		if n := commits.Load(); n != 1 {
 			t.Errorf("20 lookups have committed %d times, want once", n)
+		}
+	})
+}
+
+// TestRareLookupsKeepUpWithAWriter lets a release without the index change half of the records between two lookups.
+func TestRareLookupsKeepUpWithAWriter(t *testing.T) {
+	sweep.Heavy(t)
+	synctest.Test(t, func(t *testing.T) {
+		const records = 1600
+		ctx, db := t.Context(), replkvtest.Open(t)
+		load(t, users(db, byAge), records)
+		for round := range 16 {
+			w := users(db).BulkWriter(ctx)
+			for i := round % 2; i < records; i += 2 {
+				must(t, w.Set(fmt.Sprint(i), user{Age: i*100 + round}))
+			}
+			must(t, w.Flush())
+			must(t, errOnly(users(db, byAge).Count(ctx, "age", kv.Key(""))))
+		}
+		if rows, err := db.Count(ctx, kv.Prefix("_index/users/rows/")); rows > 3*records || err != nil {
+			t.Errorf("%d records have %d rows, want at most three each: %v", records, rows, err)
 		}
 	})
 }

@@ -191,7 +191,7 @@ func (t IndexedTable[T]) apply(tx *Tx, indexes upkeep[T], w *recordWrite[T]) (ol
 		return old, true, nil
 	}
 	if indexes.list.missing && !w.delete && old.CreateRevision == 0 { // otherwise tx depends on the stored record
-		if err := t.requireRecords(tx); err != nil {
+		if err := t.holdPlace(tx, indexes.list); err != nil {
 			return old, false, err
 		}
 	}

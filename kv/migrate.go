@@ -102,6 +102,9 @@ func (m *migration[T]) run(ctx context.Context) error {
 		return err
 	}
 	m.prepared = map[recordVersion]*recordWrite[T]{}
+	if err := m.load(ctx, 0); err != nil || m.reached == migratedAll { // that is final, so a stale read will do
+		return err
+	}
 	began, err := freshRevision(ctx, m.records.Store)
 	if err != nil {
 		return err

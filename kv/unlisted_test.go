@@ -118,3 +118,31 @@ func TestInsertWithoutAListBesideWriters(t *testing.T) {
 		put(t, users(busy, byAge), "new", user{})
 	})
 }
+
+// TestInsertsWithoutAListBesideShortLivedRecords replaces all records at one end of the table before each commit.
+func TestInsertsWithoutAListBesideShortLivedRecords(t *testing.T) {
+	for _, end := range []string{"!", "~"} {
+		onBoth(t, func(t *testing.T, s kv.KV) {
+			ctx := t.Context()
+			addKeys(t, s, "users/old", 20)
+			addKeys(t, s, "users/"+end, 20)
+			runs := 0
+			churning := beforeCommits{s, func() {
+				runs++
+				must(t, errOnly(s.DeleteRange(ctx, kv.Prefix("users/"+end))))
+				addKeys(t, s, "users/"+end, 20)
+			}}
+			put(t, users(churning, byAge), "first", user{})
+			runs = 0
+			for i := range 20 {
+				put(t, users(churning, byAge), fmt.Sprint(i), user{})
+			}
+			if runs != 20 {
+				t.Errorf("20 later inserts have run %d times, want once each", runs)
+			}
+			must(t, errOnly(s.DeleteRange(ctx, kv.Prefix("users/"))))
+			put(t, users(s, byAge), "anew", user{}) // the first write to an empty table makes its indexes ready
+			wantKeys(t, users(s, byAge).Find(ctx, "age", kv.All()), "anew")
+		})
+	}
+}

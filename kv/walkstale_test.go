@@ -175,10 +175,12 @@ func TestAtLeastCombinesWithoutAQuorum(t *testing.T) {
 		c := replkvtest.NewCluster(t, 3)
 		c.Lead(0)
 		remote := c.Client(2)
+		must(t, users(remote).Migrate(t.Context(), "progress", tagged))
 		rev := put(t, users(remote), "0", user{})
 		c.Quiesce()
 		c.Partition([]int{0, 1}, []int{2})
 		time.Sleep(10 * time.Second)
+		must(t, users(staleReads{c.DB(2), kv.Local()}).Migrate(t.Context(), "progress", tagged)) // it has ended before
 		for _, s := range []kv.KV{c.DB(2), remote} {
 			for name, c := range map[string]struct {
 				atLeast kv.Revision
