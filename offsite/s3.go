@@ -1,7 +1,6 @@
 package offsite
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -77,9 +76,14 @@ func (o S3Options) client() (*minio.Client, error) {
 			return nil, err
 		}
 	}
-	// The store retries as well, and reports the error meanwhile. A few attempts here save the parts of a long upload.
-	return minio.New(endpoint.Host, &minio.Options{Creds: creds, Secure: endpoint.Scheme == "https", Transport: strictListings{transport}, MaxRetries: 4,
-		Region: cmp.Or(o.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))})
+	return minio.New(endpoint.Host, &minio.Options{
+		Creds:     creds,
+		Secure:    endpoint.Scheme == "https",
+		Transport: deferredAborts{strictListings{transport}},
+		Region:    cmp.Or(o.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
+		// The store retries as well, and reports the error meanwhile. A few attempts here save the parts of a long upload.
+		MaxRetries: 4,
+	})
 }
 
 type s3Bucket struct {
@@ -89,59 +93,6 @@ type s3Bucket struct {
 }
 
 func (b *s3Bucket) String() string { return "s3://" + b.bucket + "/" + b.prefix }
-
-// S3 accepts 10,000 parts of at least 5 MiB. One part is in memory, and one request is enough for a chunk.
-const (
-	leastPartBytes = 6 << 20
-	plannedParts   = 9000 // leaves room for an estimate that is too low
-)
-
-func (b *s3Bucket) Put(ctx context.Context, name string, r io.Reader, size int64) error {
-	// With a checksum, a server refuses bytes that have changed on the way. Buckets with Object Lock demand one.
-	opts := minio.PutObjectOptions{PartSize: uint64(max(leastPartBytes, size/plannedParts)), SendContentMd5: true, DisableContentSha256: true}
-	if u, ok := r.(archive.Upload); ok {
-		opts.Progress = progress{u}
-	}
-	length := int64(-1)
-	if size < leastPartBytes {
-		head := bytes.NewBuffer(make([]byte, 0, max(size, 0)+size/64+4*bytes.MinRead))
-		n, err := head.ReadFrom(io.LimitReader(r, leastPartBytes))
-		if err != nil {
-			return err
-		}
-		if n < leastPartBytes {
-			r, length = bytes.NewReader(head.Bytes()), n // it can seek, so minio can retry
-		} else {
-			r = io.MultiReader(head, r)
-		}
-	}
-	if length < 0 {
-		r = strictReader{r}
-		// minio sends such an object to Google in one request, and cannot know its checksum beforehand. The store reads it back.
-		opts.SendContentMd5 = !s3utils.IsGoogleEndpoint(*b.client.EndpointURL())
-	}
-	_, err := b.client.PutObject(ctx, b.bucket, b.prefix+name, r, length, opts)
-	return b.explain(err)
-}
-
-// progress is read by minio whenever it has sent some bytes.
-type progress struct{ archive.Upload }
-
-func (p progress) Read(sent []byte) (int, error) {
-	p.Progress()
-	return len(sent), nil
-}
-
-// strictReader wraps errors, because minio takes io.ErrUnexpectedEOF for the end of an object.
-type strictReader struct{ r io.Reader }
-
-func (s strictReader) Read(p []byte) (int, error) {
-	n, err := s.r.Read(p)
-	if err != nil && err != io.EOF {
-		err = fmt.Errorf("read the content: %w", err)
-	}
-	return n, err
-}
 
 func (b *s3Bucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	return &download{open: func(offset int64) (io.ReadCloser, error) { return b.getFrom(ctx, name, offset) }}, nil

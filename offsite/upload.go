@@ -1,0 +1,113 @@
+package offsite
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"github.com/replkv/replkv/archive"
+)
+
+// S3 accepts 10,000 parts of at least 5 MiB. One part is in memory, and one request is enough for a chunk.
+const (
+	leastPartBytes = 6 << 20
+	plannedParts   = 9000 // leaves room for an estimate that is too low
+)
+
+func (b *s3Bucket) Put(ctx context.Context, name string, r io.Reader, size int64) error {
+	content := &borrowedReader{ctx: ctx, r: r}
+	defer content.release()
+	body, length, err := bufferIfSmall(content, size)
+	if err != nil {
+		return err
+	}
+	opts := minio.PutObjectOptions{
+		PartSize: uint64(max(leastPartBytes, size/plannedParts)),
+		// With a checksum, a server refuses bytes that have changed on the way. Buckets with Object Lock demand one.
+		// minio sends a large object to Google in one request, and cannot know its checksum beforehand. The store reads it back.
+		SendContentMd5:       length >= 0 || !s3utils.IsGoogleEndpoint(*b.client.EndpointURL()),
+		DisableContentSha256: true,
+		Progress:             progress{content},
+	}
+	var failed failedUpload
+	_, err = b.client.PutObject(failed.recordIn(ctx), b.bucket, b.prefix+name, body, length, opts)
+	if failed.id != "" {
+		b.abort(ctx, name, failed.id)
+	}
+	return b.explain(err)
+}
+
+// bufferIfSmall returns the content of r, and its length if it fits in one part. Otherwise the length is -1.
+func bufferIfSmall(r io.Reader, estimate int64) (body io.Reader, length int64, err error) {
+	if estimate >= leastPartBytes {
+		return strictReader{r}, -1, nil
+	}
+	head := bytes.NewBuffer(make([]byte, 0, max(estimate, 0)+estimate/64+4*bytes.MinRead))
+	n, err := head.ReadFrom(io.LimitReader(r, leastPartBytes))
+	if err != nil {
+		return nil, 0, err
+	}
+	if n < leastPartBytes {
+		return bytes.NewReader(head.Bytes()), n, nil // it can seek, so minio can retry
+	}
+	return strictReader{io.MultiReader(head, r)}, -1, nil
+}
+
+// borrowedReader guards the reader of a Put, because net/http may still read a request's body after the request has ended.
+type borrowedReader struct {
+	ctx context.Context
+
+	mu sync.Mutex // is held during each call of r, so that release waits for that call
+	r  io.Reader  // nil after release
+}
+
+func (b *borrowedReader) Read(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.r == nil {
+		return 0, errors.New("the upload has ended")
+	}
+	if err := b.ctx.Err(); err != nil { // minio does not check the context while it fills a part
+		return 0, err
+	}
+	return b.r.Read(p)
+}
+
+func (b *borrowedReader) Progress() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if u, ok := b.r.(archive.Upload); ok {
+		u.Progress()
+	}
+}
+
+func (b *borrowedReader) release() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.r = nil
+}
+
+// progress is read by minio whenever it has sent some bytes.
+type progress struct{ archive.Upload }
+
+func (p progress) Read(sent []byte) (int, error) {
+	p.Progress()
+	return len(sent), nil
+}
+
+// strictReader wraps errors, because minio takes io.ErrUnexpectedEOF for the end of an object.
+type strictReader struct{ r io.Reader }
+
+func (s strictReader) Read(p []byte) (int, error) {
+	n, err := s.r.Read(p)
+	if err != nil && err != io.EOF {
+		err = fmt.Errorf("read the content: %w", err)
+	}
+	return n, err
+}
