@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"os/user"
 	"path/filepath"
@@ -13,7 +14,8 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
-func (o S3Options) credentials() (*credentials.Credentials, error) {
+// credentials returns the source of the credentials. A role sends its requests through transport.
+func (o S3Options) credentials(transport http.RoundTripper) (credentials.Provider, error) {
 	id, secret, token := o.AccessKeyID, o.SecretAccessKey, o.SessionToken
 	switch given := id+secret+token != ""; {
 	case o.InstanceRole && given:
@@ -23,9 +25,9 @@ func (o S3Options) credentials() (*credentials.Credentials, error) {
 	case o.CredentialsFile != "":
 		path := expandHome(o.CredentialsFile)
 		_, err := os.Stat(path)
-		return credentials.New(credentialsFile(path)), err
+		return credentialsFile(path), err
 	case o.InstanceRole:
-		return credentials.NewIAM(""), nil
+		return newRole(transport), nil
 	case !given:
 		id, secret, token = os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"), os.Getenv("AWS_SESSION_TOKEN")
 	}
@@ -33,7 +35,8 @@ func (o S3Options) credentials() (*credentials.Credentials, error) {
 	if id == "" || secret == "" {
 		return nil, errors.New("no credentials: set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, name a file, or ask for the instance's role")
 	}
-	return credentials.NewStaticV4(id, secret, strings.TrimSpace(token)), nil
+	keys := credentials.Value{AccessKeyID: id, SecretAccessKey: secret, SessionToken: strings.TrimSpace(token), SignerType: credentials.SignatureV4}
+	return &credentials.Static{Value: keys}, nil
 }
 
 // expandHome replaces ~ or ~name at the beginning of a path, unless the file exists as written. No shell does so within a URL.

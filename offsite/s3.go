@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 
 	"github.com/replkv/replkv/archive"
@@ -34,7 +35,8 @@ type S3Options struct {
 	// applies to the next request. ~ stands for the home directory, and the keys may be in capitals.
 	CredentialsFile string
 	// InstanceRole takes the credentials from the role of the machine, the container or the pod instead.
-	// Without it, no metadata service is ever contacted.
+	// They are renewed before they expire, and stay in use while a renewal fails. Without InstanceRole, no
+	// metadata service is ever contacted.
 	InstanceRole bool
 	// Transport, if set, sends the requests, for example with other certificate authorities.
 	Transport http.RoundTripper
@@ -42,11 +44,10 @@ type S3Options struct {
 
 // S3 returns a bucket on S3, without contacting it.
 func S3(o S3Options) (archive.Bucket, error) {
-	client, err := o.client()
+	b, err := o.connect()
 	if err != nil {
 		return nil, fmt.Errorf("%w: S3: %w", kv.ErrInvalidConfig, err)
 	}
-	b := &s3Bucket{client: client, bucket: o.Bucket}
 	for part := range strings.SplitSeq(o.Prefix, "/") {
 		if part == "." || part == ".." {
 			return nil, fmt.Errorf("%w: S3: the prefix %q contains %q", kv.ErrInvalidConfig, o.Prefix, part)
@@ -58,7 +59,8 @@ func S3(o S3Options) (archive.Bucket, error) {
 	return b, nil
 }
 
-func (o S3Options) client() (*minio.Client, error) {
+// connect returns a bucket without a prefix. It sends no request.
+func (o S3Options) connect() (*s3Bucket, error) {
 	if err := s3utils.CheckValidBucketName(o.Bucket); err != nil {
 		return nil, fmt.Errorf("bucket %q: %w", o.Bucket, err)
 	}
@@ -66,28 +68,38 @@ func (o S3Options) client() (*minio.Client, error) {
 	if err != nil || (endpoint.Scheme != "https" && endpoint.Scheme != "http") || strings.Trim(endpoint.Path, "/") != "" || endpoint.User != nil {
 		return nil, errors.New("the endpoint must be of the form https://host:port or http://host:port")
 	}
-	creds, err := o.credentials()
-	if err != nil {
-		return nil, err
-	}
+	b := &s3Bucket{bucket: o.Bucket}
 	transport := o.Transport
 	if transport == nil {
 		if transport, err = minio.DefaultTransport(endpoint.Scheme == "https"); err != nil {
 			return nil, err
 		}
 	}
-	return minio.New(endpoint.Host, &minio.Options{
-		Creds:     creds,
+	provider, err := o.credentials(transport)
+	if err != nil {
+		return nil, err
+	}
+	if r, ok := provider.(*role); ok {
+		b.role = r
+		transport = renewingTransport{transport, r}
+	}
+	b.client, err = minio.New(endpoint.Host, &minio.Options{
+		Creds:     credentials.New(provider),
 		Secure:    endpoint.Scheme == "https",
 		Transport: deferredAborts{strictListings{transport}},
 		Region:    cmp.Or(o.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
 		// The store retries as well, and reports the error meanwhile. A few attempts here save the parts of a long upload.
 		MaxRetries: 4,
 	})
+	if err != nil {
+		return nil, err
+	}
+	return b, nil
 }
 
 type s3Bucket struct {
 	client *minio.Client
+	role   *role // nil without InstanceRole
 	bucket string
 	prefix string // empty, or ends with a slash
 }
@@ -99,6 +111,9 @@ func (b *s3Bucket) Get(ctx context.Context, name string) (io.ReadCloser, error) 
 }
 
 func (b *s3Bucket) getFrom(ctx context.Context, name string, offset int64) (io.ReadCloser, error) {
+	if err := b.role.refresh(ctx); err != nil {
+		return nil, err
+	}
 	var opts minio.GetObjectOptions
 	if offset > 0 {
 		opts.Set("Range", fmt.Sprintf("bytes=%d-", offset-1)) // a range must not begin at the end
@@ -153,6 +168,10 @@ func (d *download) Close() error {
 
 func (b *s3Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[archive.Object, error] {
 	return func(yield func(archive.Object, error) bool) {
+		if err := b.role.refresh(ctx); err != nil {
+			yield(archive.Object{}, err)
+			return
+		}
 		opts := minio.ListObjectsOptions{Prefix: b.prefix + prefix, Recursive: true, FetchOwner: new(false)}
 		if after != "" {
 			opts.StartAfter = b.prefix + after
@@ -173,6 +192,9 @@ func (b *s3Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[arc
 }
 
 func (b *s3Bucket) Delete(ctx context.Context, name string) error {
+	if err := b.role.refresh(ctx); err != nil {
+		return err
+	}
 	err := b.client.RemoveObject(ctx, b.bucket, b.prefix+name, minio.RemoveObjectOptions{})
 	if minio.ToErrorResponse(err).Code == minio.NoSuchKey { // Google's storage, unlike S3, minds that
 		return nil

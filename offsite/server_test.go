@@ -63,10 +63,10 @@ func (s *server) start() {
 	var err error
 	s.process, err = process.Start(exec.Command(s.args[0], s.args[1:]...))
 	must(s.t, err)
-	client, err := s.options.client()
+	b, err := s.options.connect()
 	must(s.t, err)
 	for end := time.Now().Add(3 * time.Minute); ; time.Sleep(100 * time.Millisecond) {
-		made := client.MakeBucket(s.t.Context(), s.options.Bucket, minio.MakeBucketOptions{}) // it exists after a restart
+		made := b.client.MakeBucket(s.t.Context(), s.options.Bucket, minio.MakeBucketOptions{}) // it exists after a restart
 		if err = s.bucket("").Put(s.t.Context(), "ready", strings.NewReader("x"), 1); err == nil {
 			return
 		}

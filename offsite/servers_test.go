@@ -128,9 +128,9 @@ func TestCredentialsFileInHome(t *testing.T) {
 	t.Setenv("USERPROFILE", home)
 	t.Setenv("AWS_PROFILE", "")
 	must(t, os.WriteFile(filepath.Join(home, "keys"), []byte("[default]\naws_access_key_id = id\naws_secret_access_key = secret\n"), 0o600))
-	c, err := S3Options{CredentialsFile: "~/keys"}.credentials()
+	c, err := S3Options{CredentialsFile: "~/keys"}.credentials(nil)
 	must(t, err)
-	if v, err := c.GetWithContext(nil); err != nil || v.AccessKeyID != "id" {
+	if v, err := c.RetrieveWithCredContext(nil); err != nil || v.AccessKeyID != "id" {
 		t.Errorf("%q, %v", v.AccessKeyID, err)
 	}
 }

@@ -27,6 +27,9 @@ func (b *s3Bucket) Put(ctx context.Context, name string, r io.Reader, size int64
 	if err != nil {
 		return err
 	}
+	if err := b.role.refresh(ctx); err != nil {
+		return err
+	}
 	opts := minio.PutObjectOptions{
 		PartSize: uint64(max(leastPartBytes, size/plannedParts)),
 		// With a checksum, a server refuses bytes that have changed on the way. Buckets with Object Lock demand one.
