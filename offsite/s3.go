@@ -84,7 +84,8 @@ func (o S3Options) connect() (*s3Bucket, error) {
 		transport = renewingTransport{transport, r}
 	}
 	b.client, err = minio.New(endpoint.Host, &minio.Options{
-		Creds:     credentials.New(provider),
+		Creds:     credentials.New(fipsSecrets{provider}),
+		CustomMD5: newChecksum,
 		Secure:    endpoint.Scheme == "https",
 		Transport: deferredAborts{strictListings{transport}},
 		Region:    cmp.Or(o.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
