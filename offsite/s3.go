@@ -25,7 +25,8 @@ import (
 type S3Options struct {
 	Bucket string // must exist
 	Prefix string // such as "prod"
-	// Endpoint is the server's URL. The default is $AWS_ENDPOINT_URL_S3, $AWS_ENDPOINT_URL, or Amazon's.
+	// Endpoint is the server's URL. The default is $AWS_ENDPOINT_URL_S3, $AWS_ENDPOINT_URL, or Amazon's
+	// dual-stack endpoint, which serves IPv4 and IPv6.
 	Endpoint string
 	// Region defaults to $AWS_REGION or $AWS_DEFAULT_REGION. Without one, the server is asked.
 	Region string
@@ -64,7 +65,8 @@ func (o S3Options) connect() (*s3Bucket, error) {
 	if err := s3utils.CheckValidBucketName(o.Bucket); err != nil {
 		return nil, fmt.Errorf("bucket %q: %w", o.Bucket, err)
 	}
-	endpoint, err := url.Parse(cmp.Or(o.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com"))
+	explicit := cmp.Or(o.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"))
+	endpoint, err := url.Parse(cmp.Or(explicit, "https://s3.amazonaws.com"))
 	if err != nil || (endpoint.Scheme != "https" && endpoint.Scheme != "http") || strings.Trim(endpoint.Path, "/") != "" || endpoint.User != nil {
 		return nil, errors.New("the endpoint must be of the form https://host:port or http://host:port")
 	}
@@ -95,6 +97,8 @@ func (o S3Options) connect() (*s3Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
+	// minio would turn Amazon's plain names into dual-stack ones, which the private DNS of a VPC endpoint may not cover.
+	b.client.SetS3EnableDualstack(explicit == "" || strings.Contains(endpoint.Host, "dualstack."))
 	return b, nil
 }
 
