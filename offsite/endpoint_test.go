@@ -2,6 +2,7 @@ package offsite
 
 import (
 	"net/http"
+	"strings"
 	"testing"
 )
 
@@ -29,6 +30,32 @@ func TestAmazonEndpointIsKept(t *testing.T) {
 		must(t, b.Delete(t.Context(), "name"))
 		if host != "bucket."+c.want {
 			t.Errorf("with the endpoint %q, the request went to %s, want bucket.%s", c.option+c.variable, host, c.want)
+		}
+	}
+}
+
+func TestErrorNamesRegion(t *testing.T) {
+	for _, c := range []struct {
+		status             int
+		body, header, want string
+	}{
+		{status: 301, body: "<Code>PermanentRedirect</Code>", header: "us-west-2", want: "region=us-west-2"},
+		{status: 301, body: "<Code>PermanentRedirect</Code>", want: "region="},
+		{status: 400, body: "<Code>AuthorizationHeaderMalformed</Code><Region>us-west-2</Region>", want: "region=us-west-2"},
+		{status: 400, body: "<Code>IllegalLocationConstraintException</Code>", want: "region="},
+		{status: 400, body: "<Code>AuthorizationHeaderMalformed</Code>"},
+		{status: 403, body: "<Code>AccessDenied</Code>", header: "eu-west-1"},
+	} {
+		b := stubbed(t, "https://s3.test", func(req *http.Request) (*http.Response, error) {
+			resp, err := answer(req, c.status, "<Error>"+c.body+"</Error>")
+			resp.Header.Set("X-Amz-Bucket-Region", c.header)
+			return resp, err
+		})
+		for name, call := range methods {
+			err := call(t.Context(), b)
+			if err == nil || !strings.Contains(err.Error(), c.want) || c.want == "" && strings.Contains(err.Error(), "region=") {
+				t.Errorf("%s: %s returned %v, want an error with the advice %q", c.body, name, err, c.want)
+			}
 		}
 	}
 }

@@ -206,11 +206,3 @@ func (b *s3Bucket) Delete(ctx context.Context, name string) error {
 	}
 	return b.explain(err)
 }
-
-// explain adds the bucket, and the code by which S3's documentation knows the error.
-func (b *s3Bucket) explain(err error) error {
-	if code := minio.ToErrorResponse(err).Code; code != "" {
-		return fmt.Errorf("bucket %s: %s: %w", b.bucket, code, err)
-	}
-	return err
-}
