@@ -101,33 +101,6 @@ func Mark(fs FS, name string) error {
 	return errors.Join(f.Close(), SyncDir(fs, fs.PathDir(name)))
 }
 
-// Occupy creates a file that reserves n bytes of disk space.
-func Occupy(fs FS, name string, n int64) error {
-	f, err := fs.OpenReadWrite(name, vfs.WriteCategoryUnspecified)
-	if err != nil {
-		return err
-	}
-	if err = f.Preallocate(0, n); oserr.Unsupported(err) {
-		err = fill(f, n)
-	}
-	return errors.Join(err, f.Close())
-}
-
-// fill appends zeros to f until it has n bytes.
-func fill(f vfs.File, n int64) error {
-	info, err := f.Stat()
-	if err != nil {
-		return err
-	}
-	zeros := make([]byte, 1<<20) // for one write
-	for at := info.Size(); at < n; at += int64(len(zeros)) {
-		if _, err := f.WriteAt(zeros[:min(int64(len(zeros)), n-at)], at); err != nil {
-			return err
-		}
-	}
-	return f.Sync()
-}
-
 // ReadFile returns the contents of a file of at most limit bytes, or fs.ErrNotExist if the file
 // does not exist.
 func ReadFile(fs FS, name string, limit int64) ([]byte, error) {
