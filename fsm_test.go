@@ -182,8 +182,12 @@ func TestLogStore(t *testing.T) {
 			t.Error("the log was not closed")
 		}
 	}
-	if opened != filepath.Join(dir, "log") {
-		t.Errorf("the log was opened in %s", opened)
+	resolved, err := filepath.EvalSymlinks(dir) // as Open does
+	if err != nil {
+		t.Fatal(err)
+	}
+	if want := filepath.Join(resolved, "log"); opened != want {
+		t.Errorf("the log was opened in %s, want %s", opened, want)
 	}
 }
 
