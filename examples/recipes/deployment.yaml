@@ -8,6 +8,10 @@
 # The path in the bucket is the namespace. An existing cluster must keep the path that it has, or it starts empty.
 # docs/recipes.md says how to scale. To run one replica alone, leave out the settings for voters and joining.
 #
+# It needs three worker nodes. The scheduler also counts dead and tainted nodes when it spreads the pods, so the third pod
+# stays Pending while only two nodes can run it. Without that pod, no cluster is founded and nothing is restored.
+# Delete a dead Node with kubectl delete node, and add a worker if fewer than three remain.
+#
 # If the first deploy had a wrong image, correct it, and then delete the ReplicaSet with the wrong one. Its pods are in
 # the name and never answer, so no cluster is founded, and the rollout waits forever. Deleted singly, they come back.
 # Do the same after a wrong bucket, because those pods never agree to a founding.
@@ -21,6 +25,16 @@ spec:
   selector: {app: store}
   ports:
     - {name: members, port: 7000}
+---
+apiVersion: v1
+# Clients use this name. It leads only to ready pods, whereas store-members also has starting pods and those on dead nodes.
+kind: Service
+metadata:
+  name: store-clients
+spec:
+  selector: {app: store}
+  ports:
+    - {name: clients, port: 7000}
 ---
 apiVersion: policy/v1
 # This keeps drains from evicting two members at once. It does not limit updates, scaling or kubectl delete.
@@ -48,9 +62,9 @@ spec:
       labels: {app: store}
     spec:
       terminationGracePeriodSeconds: 30
-      # A pod on a dead node is replaced after 30 s instead of 300, because it has no volume to wait for. The price: if two
-      # nodes are away for about 80 s, their directories are deleted, and there is no quorum until you delete all pods.
-      # Remove these if your nodes can be away together.
+      # A pod on a dead node is evicted after 30 s instead of 300, because it has no volume to wait for. Its successor
+      # needs a worker without such a pod. The price: if two nodes are away for about 80 s, their directories are
+      # deleted, and there is no quorum until you delete all pods. Remove these if your nodes can be away together.
       tolerations:
         - {key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 30}
         - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 30}
@@ -63,7 +77,8 @@ spec:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: DoNotSchedule
-          # While there are only two nodes, two voters get the same one, and stay there. This prevents that, but
+          # Dead and tainted nodes count as empty ones, so no worker gets a second pod while there is such a node.
+          # If Kubernetes knows only two nodes, two voters get the same one, and stay there. This prevents that, but
           # also a founding or a restore on two nodes:
           # minDomains: 3
           matchLabelKeys: [pod-template-hash]

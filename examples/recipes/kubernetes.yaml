@@ -20,6 +20,16 @@ spec:
   ports:
     - {name: members, port: 7000}
 ---
+apiVersion: v1
+# Clients use this name. It leads only to ready pods, whereas app-members also has starting pods and those on dead nodes.
+kind: Service
+metadata:
+  name: app-clients
+spec:
+  selector: {app: app}
+  ports:
+    - {name: clients, port: 7000}
+---
 apiVersion: policy/v1
 # This keeps drains from evicting two members at once. It does not limit updates, scaling or kubectl delete.
 kind: PodDisruptionBudget

@@ -12,11 +12,7 @@ import (
 // TestManifests keeps the settings of the model equal to those of the manifests.
 func TestManifests(t *testing.T) {
 	for name, want := range map[string]Settings{"deployment.yaml": Deployment, "kubernetes.yaml": StatefulSet} {
-		b, err := os.ReadFile("../../../examples/recipes/" + name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		text := regexp.MustCompile(`#.*`).ReplaceAllString(string(b), "")
+		text := readManifest(t, name)
 		probe, update := block(text, "readinessProbe"), block(text, "rollingUpdate")
 		_, budget, _ := strings.Cut(text, "kind: PodDisruptionBudget")
 		budget, _, _ = strings.Cut(budget, "---")
@@ -40,6 +36,7 @@ func TestManifests(t *testing.T) {
 			Readiness: Probe{Period: seconds(probe, "periodSeconds", 10), Timeout: seconds(probe, "timeoutSeconds", 1),
 				Successes: number(probe, "successThreshold", 1), Failures: number(probe, "failureThreshold", 3)}}
 		if flag := regexp.MustCompile(`--replace-after=(\S+)`).FindStringSubmatch(text); flag != nil {
+			var err error
 			if got.ReplaceAfter, err = time.ParseDuration(flag[1]); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
@@ -66,6 +63,45 @@ func TestManifests(t *testing.T) {
 			}
 		}
 	}
+}
+
+// TestServices checks that members find all pods, and that clients are only sent to ready ones.
+func TestServices(t *testing.T) {
+	for name, app := range map[string]string{"deployment.yaml": "store", "kubernetes.yaml": "app"} {
+		text := readManifest(t, name)
+		for service, allPods := range map[string]bool{app + "-members": true, app + "-clients": false} {
+			spec := serviceSpec(text, service)
+			for setting, want := range map[string]bool{
+				"selector: {app: " + app + "}":   true,
+				"port: 7000":                     true,
+				"clusterIP: None":                allPods,
+				"publishNotReadyAddresses: true": allPods,
+			} {
+				if got := strings.Contains(spec, setting); got != want {
+					t.Errorf("%s: the Service %s has %q = %v, want %v", name, service, setting, got, want)
+				}
+			}
+		}
+	}
+}
+
+// readManifest returns a file of examples/recipes without its comments.
+func readManifest(t *testing.T, name string) string {
+	b, err := os.ReadFile("../../../examples/recipes/" + name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return regexp.MustCompile(`#.*`).ReplaceAllString(string(b), "")
+}
+
+// serviceSpec returns the spec of the Service with a name, or "".
+func serviceSpec(text, name string) string {
+	for object := range strings.SplitSeq(text, "\n---") {
+		if strings.Contains(object, "kind: Service\n") && strings.Contains(block(object, "metadata"), "name: "+name+"\n") {
+			return block(object+"\n", "spec")
+		}
+	}
+	return ""
 }
 
 // block returns the line with a key, and the lines below it that are indented further.
