@@ -153,6 +153,13 @@ func (c *Config) restoreEmpty() error {
 	return nil
 }
 
+// closeBucketConnections ends the idle connections of the archive's bucket, whose goroutines would outlive Close.
+func (c *Config) closeBucketConnections() {
+	if b, ok := c.Archive.Bucket.(interface{ CloseIdleConnections() }); ok {
+		b.CloseIdleConnections()
+	}
+}
+
 // revives reports whether the initial members restore from the archive while they run.
 func (c *Config) revives() bool { return c.Archive.RestoreEmpty && !c.foundsAlone() }
 

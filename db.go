@@ -306,6 +306,7 @@ func (db *DB) teardown() {
 	errs = append(errs, db.trans.Close())
 	db.countInsecure(-1)
 	errs = append(errs, db.waitFor("raft", db.node.Shutdown), db.waitFor("goroutines", func() error { db.wg.Wait(); return nil }))
+	db.cfg.closeBucketConnections()
 	if db.Err() == ErrClosed && errors.Join(errs...) == nil && db.trimsLog() {
 		errs = append(errs, db.waitFor("the log's old files", db.trimLog))
 	}

@@ -12,6 +12,8 @@ import (
 // The methods are called concurrently, and must return soon after ctx is done. Once Put has returned, Get
 // and List must see the object, on every machine. The store retries calls that fail. It never puts
 // different content under one name.
+//
+// If a Bucket also has a method CloseIdleConnections(), like http.Client, the store calls it when it closes.
 type Bucket interface {
 	// Put stores everything that r returns, durably. If r fails, the object must not appear. size is an
 	// estimate, which may be a little too low. See also [Upload].

@@ -73,9 +73,10 @@ func (o S3Options) connect() (*s3Bucket, error) {
 	b := &s3Bucket{bucket: o.Bucket}
 	transport := o.Transport
 	if transport == nil {
-		if transport, err = minio.DefaultTransport(endpoint.Scheme == "https"); err != nil {
+		if b.ownTransport, err = minio.DefaultTransport(endpoint.Scheme == "https"); err != nil {
 			return nil, err
 		}
+		transport = b.ownTransport
 	}
 	provider, err := o.credentials(transport)
 	if err != nil {
@@ -107,6 +108,15 @@ type s3Bucket struct {
 	role   *role // nil without InstanceRole
 	bucket string
 	prefix string // empty, or ends with a slash
+
+	ownTransport *http.Transport // nil with S3Options.Transport, whose connections belong to the application
+}
+
+// CloseIdleConnections ends the goroutines of unused connections. A store calls it when it closes. The bucket stays usable.
+func (b *s3Bucket) CloseIdleConnections() {
+	if b.ownTransport != nil {
+		b.ownTransport.CloseIdleConnections()
+	}
 }
 
 func (b *s3Bucket) String() string { return "s3://" + b.bucket + "/" + b.prefix }
