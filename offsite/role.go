@@ -20,17 +20,38 @@ const (
 	// assumedLife applies to credentials that seem to be expired when they arrive. The local clock may be ahead, or the
 	// agent may have named no expiry, so the server must judge them.
 	assumedLife = 10 * time.Second
+	// slowAgentAfter is how long calls may wait for the agent in vain before a request outlives its call. Otherwise
+	// an agent that is slower than every call's timeout would never get to answer.
+	slowAgentAfter = 5 * time.Second
+	// agentTimeout limits a request to the agent.
+	agentTimeout = time.Minute
 )
 
 // role provides the credentials of the machine, the container or the pod. The agent is the service that issues them.
 //
 // minio asks a provider while it holds a mutex, and without the caller's deadline. So role only hands minio the
 // credentials that it already has, and the bucket's calls fetch them with refresh beforehand. A renewal in the
-// background would delay no call, but a bucket has no Close that could end it.
+// background would delay no call, but a store cannot end it if the application has wrapped the bucket. So a request
+// to the agent ends with its call, unless there are no valid credentials and the agent has proved to be slow.
 type role struct {
 	agent    *http.Client
-	fetching chan struct{} // has an element while a call asks the agent; only that call replaces current
+	fetching chan struct{} // has an element during a request to the agent; only its sender replaces current
 	current  atomic.Pointer[roleCredentials]
+
+	waitedNanos atomic.Int64                 // how long calls have waited in vain since the agent last gave credentials
+	detached    atomic.Pointer[agentRequest] // the latest request that has outlived its call, or nil
+}
+
+// agentRequest is a fetch in its own goroutine.
+type agentRequest struct {
+	cancel context.CancelFunc
+	done   chan struct{}
+	err    error // is set before done is closed
+}
+
+func (a *agentRequest) stop() {
+	a.cancel()
+	<-a.done
 }
 
 type roleCredentials struct {
@@ -104,14 +125,49 @@ func (r *role) renewEarly(ctx context.Context) {
 func (r *role) await(ctx context.Context) error {
 	select {
 	case r.fetching <- struct{}{}:
-		defer func() { <-r.fetching }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if r.current.Load().valid() {
-		return nil
+	if r.current.Load().valid() || ctx.Err() != nil {
+		<-r.fetching
+		return ctx.Err()
 	}
-	return r.fetch(ctx)
+	began := time.Now()
+	request := r.startFetch(ctx)
+	select {
+	case <-request.done:
+		return request.err
+	case <-ctx.Done():
+	}
+	if r.waitedNanos.Add(int64(time.Since(began))) < int64(slowAgentAfter) {
+		request.stop()
+	} else {
+		r.detached.Store(request)
+	}
+	return ctx.Err()
+}
+
+// startFetch takes over the caller's element of r.fetching.
+func (r *role) startFetch(ctx context.Context) *agentRequest {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), agentTimeout)
+	request := &agentRequest{cancel: cancel, done: make(chan struct{})}
+	go func() {
+		defer close(request.done)
+		defer cancel()
+		request.err = r.fetch(ctx)
+		<-r.fetching
+	}()
+	return request
+}
+
+// stopDetached ends the request that has outlived its call, if there is one. It does nothing if r is nil.
+func (r *role) stopDetached() {
+	if r == nil {
+		return
+	}
+	if request := r.detached.Swap(nil); request != nil {
+		request.stop()
+	}
 }
 
 // fetch asks the agent once. The next renewal is due after four fifths of the credentials' life.
@@ -128,6 +184,7 @@ func (r *role) fetch(ctx context.Context) error {
 	if life <= 0 {
 		life = assumedLife
 	}
+	r.waitedNanos.Store(0)
 	r.current.Store(&roleCredentials{value: v, renewAt: now.Add(life - life/5), expiry: now.Add(life)})
 	return nil
 }

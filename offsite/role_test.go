@@ -14,7 +14,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/testkit/cluster"
 )
 
 const (
@@ -121,9 +123,6 @@ func TestDeadlinesWithSilentAgent(t *testing.T) {
 		hurried.Wait()
 		cancel()
 		patient.Wait()
-		if n := p.pending.Load(); n != 0 {
-			t.Errorf("region %q: %d requests to the agent outlive their calls, want 0", region, n)
-		}
 	}
 }
 
@@ -188,6 +187,52 @@ func TestSlowAgent(t *testing.T) {
 		for range 3 * roleLife / time.Minute {
 			must(t, putBytes(t.Context(), p, 1))
 			time.Sleep(time.Minute)
+		}
+	})
+}
+
+// TestAgentSlowerThanEveryCall checks that retries succeed in the end, although no single call waits long enough.
+func TestAgentSlowerThanEveryCall(t *testing.T) {
+	for _, timeout := range []time.Duration{time.Second, 10 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newPod(t, "r", grantAfter(30*time.Second))
+			for began := time.Now(); ; {
+				_, err := timed(t, timeout, p, methods["List"])
+				if err == nil {
+					return
+				}
+				if time.Since(began) > 40*time.Second {
+					t.Fatalf("calls of %v still return %v after 40 s, want nil", timeout, err)
+				}
+			}
+		})
+	}
+}
+
+func TestCloseEndsRequestToAgent(t *testing.T) {
+	for _, wait := range []time.Duration{time.Second, 7 * time.Second, 15 * time.Second, 100 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newPod(t, "r", silence)
+			cfg := cluster.InMemory()
+			cfg.Archive.Bucket = p.Bucket
+			db, err := replkv.Open(cfg)
+			must(t, err)
+			time.Sleep(wait)
+			must(t, db.Close())
+			if n := p.pending.Load(); n != 0 || p.asked.Load() == 0 {
+				t.Errorf("Close after %v leaves %d of %d requests to the agent, want none of at least 1", wait, n, p.asked.Load())
+			}
+		})
+	}
+}
+
+func TestFailedOpenEndsRequestToAgent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPod(t, "r", silence)
+		cfg := cluster.InMemory()
+		cfg.Archive = archive.Config{Bucket: p.Bucket, RestoreEmpty: true}
+		if _, err := replkv.Open(cfg); err == nil || p.pending.Load() != 0 {
+			t.Errorf("Open returned %v and leaves %d requests to the agent, want an error and none", err, p.pending.Load())
 		}
 	})
 }

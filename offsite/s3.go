@@ -112,8 +112,10 @@ type s3Bucket struct {
 	ownTransport *http.Transport // nil with S3Options.Transport, whose connections belong to the application
 }
 
-// CloseIdleConnections ends the goroutines of unused connections. A store calls it when it closes. The bucket stays usable.
+// CloseIdleConnections ends the goroutines of unused connections, and a request for credentials whose call has ended.
+// A store calls it when it closes. The bucket stays usable.
 func (b *s3Bucket) CloseIdleConnections() {
+	b.role.stopDetached()
 	if b.ownTransport != nil {
 		b.ownTransport.CloseIdleConnections()
 	}
