@@ -148,7 +148,6 @@ func (c *Config) restoreEmpty() error {
 	case timeline.IsEmpty(err):
 		c.Logger.Info("the archive has no data, so the store starts empty")
 	default:
-		c.closeBucketConnections() // Open fails, so no Close follows
 		return timeline.AutoRestoreError(err)
 	}
 	return nil

@@ -71,6 +71,7 @@ func open(cfg Config) (_ *DB, err error) {
 	cfg.Logger = cfg.Logger.With("member", cfg.ID)
 	defer func() {
 		if err != nil { // there will be no Close
+			cfg.closeBucketConnections()
 			backlog.Flush(cfg.Logger)
 		}
 	}()

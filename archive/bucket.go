@@ -14,6 +14,7 @@ import (
 // different content under one name.
 //
 // If a Bucket also has a method CloseIdleConnections(), like http.Client, the store calls it when it closes.
+// A wrapper of a Bucket should pass that call on.
 type Bucket interface {
 	// Put stores everything that r returns, durably. If r fails, the object must not appear. size is an
 	// estimate, which may be a little too low. See also [Upload].

@@ -32,7 +32,7 @@ const (
 // minio asks a provider while it holds a mutex, and without the caller's deadline. So role only hands minio the
 // credentials that it already has, and the bucket's calls fetch them with refresh beforehand. A renewal in the
 // background would delay no call, but a store cannot end it if the application has wrapped the bucket. So a request
-// to the agent ends with its call, unless there are no valid credentials and the agent has proved to be slow.
+// to the agent ends with its call, unless the agent has proved to be slow.
 type role struct {
 	agent    *http.Client
 	fetching chan struct{} // has an element during a request to the agent; only its sender replaces current
@@ -101,24 +101,23 @@ func (r *role) refresh(ctx context.Context) error {
 func (r *role) renewEarly(ctx context.Context) {
 	select {
 	case r.fetching <- struct{}{}:
-		defer func() { <-r.fetching }()
 	default:
 		return
 	}
 	old := *r.current.Load()
 	if !old.due() || ctx.Err() != nil {
+		<-r.fetching
 		return
 	}
+	old.renewAt = time.Now().Add(min(renewalPause, time.Until(old.expiry)/2)) // in case this attempt fails
+	r.current.Store(&old)
 	patience := min(renewalPatience, time.Until(old.expiry)/2)
 	if deadline, ok := ctx.Deadline(); ok {
 		patience = min(patience, time.Until(deadline)/2) // the call itself needs time, too
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	if r.fetch(ctx) != nil { // if the failure lasts until the expiry, await reports it
-		old.renewAt = time.Now().Add(min(renewalPause, time.Until(old.expiry)/2))
-		r.current.Store(&old)
-	}
+	r.ask(ctx) // if a failure lasts until the expiry, await reports it
 }
 
 // await waits for valid credentials for as long as ctx allows.
@@ -132,6 +131,11 @@ func (r *role) await(ctx context.Context) error {
 		<-r.fetching
 		return ctx.Err()
 	}
+	return r.ask(ctx)
+}
+
+// ask waits for a new request until ctx is done. It takes over the caller's element of r.fetching.
+func (r *role) ask(ctx context.Context) error {
 	began := time.Now()
 	request := r.startFetch(ctx)
 	select {

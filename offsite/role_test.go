@@ -191,6 +191,22 @@ func TestSlowAgent(t *testing.T) {
 	})
 }
 
+// TestSlowAgentRenewsEarly has a server whose clock is two minutes ahead, so a renewal at the expiry would come too late.
+func TestSlowAgentRenewsEarly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPod(t, "r", func(req *http.Request) (*http.Response, error) {
+			if _, err := grantAfter(6 * time.Second)(req); err != nil {
+				return nil, err
+			}
+			return grantUntil(req, time.Now().Add(roleLife+2*time.Minute))
+		})
+		for range 400 {
+			must(t, p.Delete(t.Context(), "name"))
+			time.Sleep(10 * time.Second)
+		}
+	})
+}
+
 // TestAgentSlowerThanEveryCall checks that retries succeed in the end, although no single call waits long enough.
 func TestAgentSlowerThanEveryCall(t *testing.T) {
 	for _, timeout := range []time.Duration{time.Second, 10 * time.Second} {

@@ -68,6 +68,8 @@ type borrowedReader struct {
 
 	mu sync.Mutex // is held during each call of r, so that release waits for that call
 	r  io.Reader  // nil after release
+	// failed is the first error of r. io.ReadFull drops an error that comes with the last byte of a part.
+	failed error
 }
 
 func (b *borrowedReader) Read(p []byte) (int, error) {
@@ -79,7 +81,14 @@ func (b *borrowedReader) Read(p []byte) (int, error) {
 	if err := b.ctx.Err(); err != nil { // minio does not check the context while it fills a part
 		return 0, err
 	}
-	return b.r.Read(p)
+	if b.failed != nil {
+		return 0, b.failed
+	}
+	n, err := b.r.Read(p)
+	if err != io.EOF {
+		b.failed = err
+	}
+	return n, err
 }
 
 func (b *borrowedReader) Progress() {

@@ -114,3 +114,24 @@ func TestPutOfSlowContentKeepsDeadline(t *testing.T) {
 		}
 	})
 }
+
+// failsOnce returns an error together with the last byte of its content, and io.EOF afterwards.
+type failsOnce struct {
+	*bytes.Reader
+	err error
+}
+
+func (f failsOnce) Read(p []byte) (int, error) {
+	n, err := f.Reader.Read(p)
+	if n > 0 && f.Len() == 0 {
+		return n, f.err
+	}
+	return n, err
+}
+
+func TestErrorWithTheLastByteOfAPart(t *testing.T) {
+	content := failsOnce{bytes.NewReader(make([]byte, leastPartBytes)), errors.New("broken")}
+	if err := stubbed(t, "http://s3.test", accept).Put(t.Context(), "name", content, largeBytes); !errors.Is(err, content.err) {
+		t.Errorf("Put returned %v, want the reader's error", err)
+	}
+}
