@@ -1,7 +1,6 @@
 package datadir
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	iofs "io/fs"
@@ -182,8 +181,7 @@ func (d *Dir) fitBytes(r Supply) error {
 		return nil
 	}
 	want := r.ballastFor(state, d.Log.BytesFrom(d.durableAtOpen+1))
-	// Preallocated space is not part of a file's size, so a file from an earlier start may have any size.
-	most := cmp.Or(d.ballast, r.Ballast)
+	most := d.mostBallast(r)
 	if r.Free+d.ballast-want >= r.Reserve+r.Reserve/4 {
 		return d.resizeBallast(r, want, most >= 2*want)
 	}
@@ -195,6 +193,18 @@ func (d *Dir) fitBytes(r Supply) error {
 		}
 	}
 	return d.resizeBallast(r, want, most > want+minBallast/2)
+}
+
+// mostBallast returns how much space the ballast can have. Preallocated space is not part of a file's size, so an empty
+// file from an earlier start may have any amount. A file that was filled has its size, and is slow to write again.
+func (d *Dir) mostBallast(r Supply) int64 {
+	if d.ballast > 0 {
+		return d.ballast
+	}
+	if info, err := d.cfg.FS.Stat(d.cfg.path(ballastName)); err == nil && info.Size() > 0 {
+		return info.Size()
+	}
+	return r.Ballast
 }
 
 // Shrink frees what only a running store needs. The state, which has that many bytes, and the log must have been closed.
