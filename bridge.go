@@ -267,7 +267,7 @@ func (b bridged) Insides() hook.Insides {
 			return m.Start == o.dir.Identity.Present
 		},
 		Halt:     db.fatal,
-		Abandon:  func() { db.skipsArchive.Store(true) },
+		Abandon:  func() { db.abandoned.Store(true) },
 		Founding: db.group.Unfinished,
 		Promotes: func(id string) bool {
 			m, _ := db.state.Member(id)

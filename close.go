@@ -21,7 +21,7 @@ import (
 //
 // If this is the only voter and it has an archive, Close then uploads all acknowledged writes. It waits at most 5 s for
 // that, and less if the bucket refuses. If writes remain, it logs a warning, but returns no error. Shutdown can wait
-// longer, and returns one. Close does not wait for the archive once Shutdown has been called, or the store has failed.
+// longer, and returns one. Close does not wait for the archive once Shutdown has ended, or the store has failed.
 //
 // Close waits for a slow disk while it makes progress, up to two minutes for each part of the store. If the disk
 // pauses for longer than Config.WriteDeadline, Close returns an error, and Open returns ErrDirLocked until the disk
@@ -32,7 +32,7 @@ import (
 func (db *DB) Close() error {
 	switch {
 	case !db.isSoleVoter():
-	case db.uploader == nil || db.skipsArchive.Load():
+	case db.uploader == nil || db.abandoned.Load():
 		db.recordLeases(context.Background(), time.Second)
 	default:
 		db.completeArchive()
@@ -109,7 +109,6 @@ var ErrNoSuccessor = membership.ErrNoSuccessor
 //
 // In a very busy process, Shutdown without a deadline can take about 33 s instead of 25 s. Give it a deadline.
 func (db *DB) Shutdown(ctx context.Context) error {
-	db.skipsArchive.Store(true)
 	db.group.Stop()
 	db.session.Close()
 	err := db.session.Drain(ctx, db.ctx)

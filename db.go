@@ -97,8 +97,8 @@ type DB struct {
 	serving     context.Context
 	stopServing context.CancelCauseFunc
 
-	skipsArchive atomic.Bool // Close must not wait for the archive
-	completing   atomic.Bool // a Close has begun to complete the archive
+	abandoned  atomic.Bool // a test lets Close stand for a crash
+	completing atomic.Bool // a Close has begun to complete the archive
 
 	wg      sync.WaitGroup // all goroutines of the DB
 	tearing atomic.Bool    // teardown has begun

@@ -40,7 +40,8 @@ type Config struct {
 	// that may be lost. A single member does so in Open. A larger cluster needs replkv.Config.Voters: once all founders
 	// are empty, and no member has left a sign of life in the archive for 30 s, one of them restores and the others
 	// join it. An empty store begins only if the archive can be listed and no cluster has used it. The Cipher must be able to decrypt.
-	// A single member's Close or Shutdown uploads its last writes. Stop the members of a larger cluster with Shutdown.
+	// A single member's Close or Shutdown uploads its last writes, if the bucket accepts them in time. Stop the members of a larger
+	// cluster with Shutdown.
 	RestoreEmpty bool
 	// Timeline makes RestoreEmpty take this timeline or its newest continuation, and ignore all other branches. With
 	// replkv.Config.WallClockTTL, the downtime before such a restore does not count.

@@ -57,7 +57,7 @@ type loaded struct {
 // Load reads files in PEM or DER: a certificate with its chain, its key, and one or more files containing the
 // certificates of the trusted authorities. If the files later become invalid, Files logs the error
 // and keeps using the last valid ones. A member that has them as its PeerTLS is degraded once that has lasted
-// for a minute. log may be nil.
+// for about two minutes. log may be nil.
 //
 // Either format may be encoded as base64. Byte order marks, UTF-16, indentation, lost line ends and the order of a chain
 // do not matter. A damaged PEM block is an error, so that a file with several authorities cannot lose one unnoticed.

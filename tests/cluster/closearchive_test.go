@@ -19,11 +19,11 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// failsOnce fails the first upload.
-func failsOnce() func(verb, name string) membucket.Fault {
-	var failed atomic.Bool
-	return func(verb, _ string) membucket.Fault {
-		if verb == "put" && !failed.Swap(true) {
+// failsBriefly fails all calls for a while after the first one.
+func failsBriefly(lasts time.Duration) func(verb, name string) membucket.Fault {
+	began := sync.OnceValue(time.Now)
+	return func(string, string) membucket.Fault {
+		if time.Since(began()) < lasts {
 			return membucket.Fail
 		}
 		return membucket.None
@@ -40,12 +40,14 @@ func TestCloseWaitsForTheArchive(t *testing.T) {
 		warns    bool
 	}{
 		"the bucket works":   {most: time.Second, archives: true},
-		"one upload fails":   {fault: failsOnce(), most: time.Second, archives: true},
+		"a brief failure":    {fault: failsBriefly(400 * time.Millisecond), most: 2 * time.Second, archives: true},
 		"the bucket refuses": {fault: always("", membucket.Fail), most: time.Second, warns: true},
 		"the bucket hangs":   {fault: always("", membucket.Hang), most: 5*time.Second + 50*time.Millisecond, warns: true},
 		"a fatal error": {fault: always("", membucket.Hang), most: 50 * time.Millisecond,
 			before: func(db *replkv.DB) { hook.Inspect(db).Halt(errors.New("the disk has failed")) }},
-		"during Shutdown": {fault: always("", membucket.Hang), most: 50 * time.Millisecond, warns: true,
+		"after Shutdown": {fault: always("", membucket.Hang), most: 50 * time.Millisecond, warns: true,
+			before: func(db *replkv.DB) { db.Shutdown(context.Background()) }},
+		"during Shutdown": {most: time.Second, archives: true,
 			before: func(db *replkv.DB) {
 				go db.Shutdown(context.Background())
 				synctest.Wait()

@@ -119,6 +119,7 @@ func TestRecoveredStoreIsNotHealthyBesideItsOldBranch(t *testing.T) {
 		restoreInto(t, cfg, archive.Source{Bucket: b, Revision: good})
 		for start := range 2 {
 			db.Close()
+			b.SetFaults(failsBriefly(time.Millisecond))
 			db = openSingle(t, cfg)
 			for began := time.Now(); time.Since(began) < 20*time.Second; time.Sleep(10 * time.Millisecond) {
 				if db.Status().Health.State == replkv.Healthy {

@@ -28,8 +28,9 @@ const (
 	closeReserve = 250 * time.Millisecond
 	// ownElectionTimeout is how long a stopping sole voter waits until it leads.
 	ownElectionTimeout = time.Second
-	// closeAttempts is how many uploads may fail before Close takes the bucket to refuse. A single failure is common.
-	closeAttempts = 3
+	// closeAttempts is how many uploads may fail before Close takes the bucket to refuse. With the backoff of await,
+	// they outlast a failure of half a second.
+	closeAttempts = 6
 )
 
 // Farewell is the final flush to the archive during a member's Shutdown or Close. It succeeds if a bucket listing has returned
