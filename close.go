@@ -21,7 +21,8 @@ import (
 //
 // If this is the only voter and it has an archive, Close then uploads all acknowledged writes. It waits at most 5 s for
 // that, and less if the bucket refuses. If writes remain, it logs a warning, but returns no error. Shutdown can wait
-// longer, and returns one. Close does not wait for the archive once Shutdown has ended, or the store has failed.
+// longer, and returns one. If a Shutdown is running, Close waits up to 5 s for that call instead. Close does not wait
+// once Shutdown has ended, or the store has failed.
 //
 // Close waits for a slow disk while it makes progress, up to two minutes for each part of the store. If the disk
 // pauses for longer than Config.WriteDeadline, Close returns an error, and Open returns ErrDirLocked until the disk
@@ -31,6 +32,8 @@ import (
 // disk blocks remain until the process ends.
 func (db *DB) Close() error {
 	switch {
+	case db.stopper.Load() == stoppedByClose:
+		<-db.ctx.Done() // a second Close must not interrupt the first
 	case !db.isSoleVoter():
 	case db.uploader == nil || db.abandoned.Load():
 		db.recordLeases(context.Background(), time.Second)
@@ -39,6 +42,12 @@ func (db *DB) Close() error {
 	}
 	return db.close()
 }
+
+// These are the values of DB.stopper. Only the first call flushes the archive, and a later one waits for it.
+const (
+	stoppedByClose = iota + 1
+	stoppedByShutdown
+)
 
 func (db *DB) isSoleVoter() bool {
 	voters := db.node.Voters()
@@ -50,16 +59,16 @@ const closeUploadLimit = 5 * time.Second
 
 // completeArchive ends all calls, and uploads the acknowledged writes. It does nothing if the store has stopped.
 func (db *DB) completeArchive() {
-	if !db.completing.CompareAndSwap(false, true) {
-		<-db.ctx.Done() // a second Close must not interrupt the first
-		return
-	}
 	if db.ctx.Err() != nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(db.ctx, closeUploadLimit)
 	defer cancel()
 	db.stopServing(ErrClosed)
+	if !db.stopper.CompareAndSwap(0, stoppedByClose) {
+		<-ctx.Done()
+		return
+	}
 	db.node.Seal(ctx)
 	db.recordLeases(ctx, time.Second)
 	if err := db.uploader.Complete(ctx); err != nil {
@@ -109,6 +118,12 @@ var ErrNoSuccessor = membership.ErrNoSuccessor
 //
 // In a very busy process, Shutdown without a deadline can take about 33 s instead of 25 s. Give it a deadline.
 func (db *DB) Shutdown(ctx context.Context) error {
+	if !db.stopper.CompareAndSwap(0, stoppedByShutdown) && db.stopper.Load() == stoppedByClose {
+		select {
+		case <-db.ctx.Done():
+		case <-ctx.Done():
+		}
+	}
 	db.group.Stop()
 	db.session.Close()
 	err := db.session.Drain(ctx, db.ctx)

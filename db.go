@@ -97,8 +97,8 @@ type DB struct {
 	serving     context.Context
 	stopServing context.CancelCauseFunc
 
-	abandoned  atomic.Bool // a test lets Close stand for a crash
-	completing atomic.Bool // a Close has begun to complete the archive
+	abandoned atomic.Bool  // a test lets Close stand for a crash
+	stopper   atomic.Int32 // the call that flushes the archive, or 0; see close.go
 
 	wg      sync.WaitGroup // all goroutines of the DB
 	tearing atomic.Bool    // teardown has begun

@@ -117,7 +117,7 @@ func (r *role) renewEarly(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	r.ask(ctx) // if a failure lasts until the expiry, await reports it
+	r.ask(ctx, min(agentTimeout, time.Until(old.expiry)/2)) // if a failure lasts until the expiry, await reports it
 }
 
 // await waits for valid credentials for as long as ctx allows.
@@ -131,13 +131,13 @@ func (r *role) await(ctx context.Context) error {
 		<-r.fetching
 		return ctx.Err()
 	}
-	return r.ask(ctx)
+	return r.ask(ctx, agentTimeout)
 }
 
-// ask waits for a new request until ctx is done. It takes over the caller's element of r.fetching.
-func (r *role) ask(ctx context.Context) error {
+// ask waits for a new request until ctx is done. The request lasts at most limit. ask takes over the caller's element of r.fetching.
+func (r *role) ask(ctx context.Context, limit time.Duration) error {
 	began := time.Now()
-	request := r.startFetch(ctx)
+	request := r.startFetch(ctx, limit)
 	select {
 	case <-request.done:
 		return request.err
@@ -152,8 +152,8 @@ func (r *role) ask(ctx context.Context) error {
 }
 
 // startFetch takes over the caller's element of r.fetching.
-func (r *role) startFetch(ctx context.Context) *agentRequest {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), agentTimeout)
+func (r *role) startFetch(ctx context.Context, limit time.Duration) *agentRequest {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), limit)
 	request := &agentRequest{cancel: cancel, done: make(chan struct{})}
 	go func() {
 		defer close(request.done)

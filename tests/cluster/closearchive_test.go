@@ -47,7 +47,7 @@ func TestCloseWaitsForTheArchive(t *testing.T) {
 			before: func(db *replkv.DB) { hook.Inspect(db).Halt(errors.New("the disk has failed")) }},
 		"after Shutdown": {fault: always("", membucket.Hang), most: 50 * time.Millisecond, warns: true,
 			before: func(db *replkv.DB) { db.Shutdown(context.Background()) }},
-		"during Shutdown": {most: time.Second, archives: true,
+		"during Shutdown": {fault: failsBriefly(2 * time.Second), most: 4 * time.Second, archives: true,
 			before: func(db *replkv.DB) {
 				go db.Shutdown(context.Background())
 				synctest.Wait()
@@ -185,4 +185,19 @@ func TestCloseArchivesTheWritesOfANonvoter(t *testing.T) {
 		}
 		c.Restart(0)
 	})
+}
+
+func TestShutdownDuringCloseReportsNoLoss(t *testing.T) {
+	for after := 5 * time.Millisecond; after < 200*time.Millisecond; after += 20 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			db := openSingle(t, withoutDisk(&farBucket{delay: 30 * time.Millisecond}))
+			time.Sleep(5 * time.Second)
+			setFor(t, db, "last", time.Hour)
+			go db.Close()
+			time.Sleep(after)
+			if err := db.Shutdown(t.Context()); err != nil {
+				t.Errorf("a Shutdown %v after Close has returned %v, want nil", after, err)
+			}
+		})
+	}
 }

@@ -70,7 +70,7 @@ func (w *concurrentWriterDetector) detect(ctx context.Context, own string) error
 		w.alarm = alarm
 		if tips[own].NewestObject() != nil {
 			w.comparedTimeline = own
-			w.mayHaveForked = false
+			w.everCompared = true
 		}
 	})
 	if err == nil {

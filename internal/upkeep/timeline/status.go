@@ -24,13 +24,12 @@ type archiveHealth struct {
 	// restored until its first base backup. polled is true once the member has tried to find that out.
 	awaitsFirstBase, polled bool
 	alarm                   catalog.Alarm
-	comparedTimeline        string // the own timeline, once this leader has computed alarm from a listing with its data
-	// mayHaveForked is true from the start of a member that a person has restored until comparedTimeline is first set. An
-	// outage of the bucket has no grace period during that time.
-	mayHaveForked        bool
-	livenessAlarm        catalog.Alarm // set if too many liveness markers cannot be deleted
-	publishedSuspectUpTo uint64        // the highest savedState.SuspectUpTo that needs no further marker in the archive
-	successor            string        // the timeline of a restored cluster that has replaced this one; set only without a leader
+	comparedTimeline        string         // the own timeline, once this leader has computed alarm from a listing with its data
+	everCompared            bool           // comparedTimeline has been set since Open
+	restoredFrom            catalog.Origin // zero unless this member's own directory was restored
+	livenessAlarm           catalog.Alarm  // set if too many liveness markers cannot be deleted
+	publishedSuspectUpTo    uint64         // the highest savedState.SuspectUpTo that needs no further marker in the archive
+	successor               string         // the timeline of a restored cluster that has replaced this one; set only without a leader
 	// planTimelines has the objects of the timelines that a restore of the newest data reads, as of the latest full check.
 	planTimelines map[string]*catalog.TimelineObjects
 }
@@ -39,7 +38,7 @@ type archiveHealth struct {
 func initialHealth(m savedState, o catalog.Origin) archiveHealth {
 	fresh := m.Timeline == ""
 	v := archiveHealth{wasUnreliable: m.Unreliable, awaitsFirstBase: m.AwaitsFirstBase || (fresh && o.Timeline != "" && !o.HasBranchPoint()), polled: !fresh || o.Timeline != ""}
-	v.mayHaveForked = o.Timeline != "" && !o.AutoRestored
+	v.restoredFrom = o
 	if m.Unreliable || (fresh && !o.HasBranchPoint()) {
 		// A member that was just restored up to a branch point has read all the objects that lead there, so it assumes no
 		// problem.
@@ -83,13 +82,23 @@ func (u *Uploader) Report() Report {
 	case leads && (!u.status.Uploading || (u.archived.state.Revision < u.inheritedRevision && u.errs[uploadTask] == nil)):
 		// A new leader cannot know how old the writes are that its predecessor has not archived.
 		r.Exposed = catalog.ErrNewLeader
-	case leads && (u.comparedTimeline == "" || u.comparedTimeline != u.status.Timeline) && (u.errs[uploadTask] == nil || u.mayHaveForked):
+	case leads && (u.comparedTimeline == "" || u.comparedTimeline != u.status.Timeline) && (u.errs[uploadTask] == nil || u.mayHaveForked()):
 		// After a recovery, the new timeline is a second branch, and a restore fails until the other one is retired.
 		r.Exposed = errors.New("this leader has not looked for other branches in the archive yet")
 	case unproven && u.cfg.Archive.RestoreEmpty:
 		r.Exposed = errors.New("this member has not tried its keys on the archive yet")
 	}
 	return r
+}
+
+// mayHaveForked reports whether a person has restored the cluster, and this member has not looked for other branches since
+// its start. An outage of the bucket then has no grace period. u.mu must be held.
+func (u *Uploader) mayHaveForked() bool {
+	o := u.restoredFrom
+	if own := u.metadata.NewestRecord[u.saved.Timeline]; own != nil {
+		o = own.Origin
+	}
+	return !u.everCompared && o.Timeline != "" && !o.AutoRestored
 }
 
 var errSuperseded = errors.New("a cluster that was restored from the archive has taken the place of this one")
