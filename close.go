@@ -32,7 +32,7 @@ import (
 // disk blocks remain until the process ends.
 func (db *DB) Close() error {
 	switch {
-	case db.stopper.Load() == stoppedByClose:
+	case db.stopper.Load() == stoppedByClose && !db.abandoned.Load():
 		<-db.ctx.Done() // a second Close must not interrupt the first
 	case !db.isSoleVoter():
 	case db.uploader == nil || db.abandoned.Load():
@@ -43,7 +43,7 @@ func (db *DB) Close() error {
 	return db.close()
 }
 
-// These are the values of DB.stopper. Only the first call flushes the archive, and a later one waits for it.
+// These are the values of DB.stopper. Close and Shutdown wait for each other, so that neither cuts off the other's flush.
 const (
 	stoppedByClose = iota + 1
 	stoppedByShutdown
@@ -65,11 +65,12 @@ func (db *DB) completeArchive() {
 	ctx, cancel := context.WithTimeout(db.ctx, closeUploadLimit)
 	defer cancel()
 	db.stopServing(ErrClosed)
-	if !db.stopper.CompareAndSwap(0, stoppedByClose) {
+	first := db.stopper.CompareAndSwap(0, stoppedByClose)
+	db.node.Seal(ctx)
+	if !first {
 		<-ctx.Done()
 		return
 	}
-	db.node.Seal(ctx)
 	db.recordLeases(ctx, time.Second)
 	if err := db.uploader.Complete(ctx); err != nil {
 		db.log.Warn("stopped although the archive may lack writes", "error", err)
@@ -108,7 +109,8 @@ var ErrNoSuccessor = membership.ErrNoSuccessor
 //
 // With an archive, it succeeds only if a listing shows everything that this member has applied, or if a leader
 // remains that is not stopping. It waits for that until shortly before ctx's deadline. Without one, it waits 10 s,
-// and a leader up to 10 s more for its successor.
+// and a leader up to 10 s more for its successor. If a Close is running, Shutdown only waits for that call, and reports
+// what the archive lacks.
 //
 // With Config.Voters, it also hands this member's vote to a spare, if there is one. It waits for a
 // spare that is catching up until shortly before ctx's deadline. Allow 25 s, because several voters may
@@ -127,6 +129,9 @@ func (db *DB) Shutdown(ctx context.Context) error {
 	db.group.Stop()
 	db.session.Close()
 	err := db.session.Drain(ctx, db.ctx)
+	flushing, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(db.ctx, cancel)()
 	var unreplaced error
 	if err == nil {
 		if db.uploader != nil && db.isSoleVoter() && len(db.group.Members()) == 1 { // no other member would archive a later write
@@ -134,12 +139,12 @@ func (db *DB) Shutdown(ctx context.Context) error {
 		}
 		db.recordLeases(ctx, 5*time.Second) // before the archive is finished, which needs it too
 		if db.uploader != nil && db.ctx.Err() == nil {
-			db.farewell.Store(db.uploader.Stop(ctx, db.group.TimeToLeave()))
+			db.farewell.Store(db.uploader.Stop(flushing, db.group.TimeToLeave()))
 		}
 		unreplaced = db.group.Leave(ctx)
 		err = db.group.Resign(ctx)
 		if db.ctx.Err() == nil {
-			db.farewell.Load().Finish(ctx, db.group.Succeeded)
+			db.farewell.Load().Finish(flushing, db.group.Succeeded)
 		}
 		db.group.AwaitGoodbyes(ctx)
 	}

@@ -146,6 +146,11 @@ func TestCallsEndWhileCloseUploads(t *testing.T) {
 
 // TestCloseArchivesTheWritesOfANonvoter also checks that a crash uploads nothing.
 func TestCloseArchivesTheWritesOfANonvoter(t *testing.T) {
+	t.Run("alone", func(t *testing.T) { closeBesideANonvoter(t, false) })
+	t.Run("during Shutdown", func(t *testing.T) { closeBesideANonvoter(t, true) })
+}
+
+func closeBesideANonvoter(t *testing.T, duringShutdown bool) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &farBucket{delay: 30 * time.Millisecond}
 		c := NewCluster(t, 1, manual, archivedTo(b))
@@ -175,6 +180,10 @@ func TestCloseArchivesTheWritesOfANonvoter(t *testing.T) {
 			}
 		})
 		time.Sleep(time.Second)
+		if duringShutdown {
+			go c.DB(0).Shutdown(t.Context())
+			time.Sleep(5 * time.Millisecond)
+		}
 		err := c.DB(0).Close()
 		c.in.At(0).Down = true
 		archived := archivedRevision(t, &b.Bucket)
