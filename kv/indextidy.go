@@ -71,7 +71,8 @@ func (s *indexSearch[T]) tidy(ctx context.Context) {
 		return
 	}
 	step := tidyStep[T]{table: s.table, index: enlisted[T]{s.index, state}, at: at}
-	if done, err := step.take(ctx, s.marks); done && err == nil && mayFinish {
+	// Marks suggest that their writer is still running. Its next write would make the index lag for another tidyRevisions.
+	if done, err := step.take(ctx, s.marks); done && err == nil && mayFinish && len(s.marks) == 0 {
 		s.table.finish(ctx, s.index, state.First)
 	}
 }
