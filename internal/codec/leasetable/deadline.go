@@ -37,10 +37,11 @@ func (l Lease) Deadline() Deadline {
 	if !l.Runs() {
 		return Deadline{Class: Unstarted, ID: l.ID}
 	}
-	return Deadline{Class: classOf(l.TTL), At: uint64(l.Since) + uint64(l.Remaining.Milliseconds()), ID: l.ID}
+	return Deadline{Class: ClassOf(l.TTL), At: uint64(l.Since) + uint64(l.Remaining.Milliseconds()), ID: l.ID}
 }
 
-func classOf(ttl time.Duration) Class { return Class(bits.Len64(uint64(ttl.Milliseconds()))) }
+// ClassOf returns the class of a TTL.
+func ClassOf(ttl time.Duration) Class { return Class(bits.Len64(uint64(ttl.Milliseconds()))) }
 
 // Listing is a row of the index.
 type Listing struct {
@@ -68,10 +69,19 @@ type Frozen interface {
 	Close()
 }
 
+// Round counts what one entry has ended in a class, because its time was over.
+type Round struct {
+	Index        uint64 // of the entry
+	Class        Class
+	Leases, Keys uint64
+}
+
 // Observer learns what apply has committed. Its methods are called while the table is locked, and must not block.
 type Observer interface {
 	// ChangedInMemory is called before the table has the change. there is false if the lease has ended or moved to the disk.
 	ChangedInMemory(l Lease, there bool)
 	// ChangedOnDisk is called unless the lease has ended. before is zero if the lease is new there.
 	ChangedOnDisk(l Lease, before Listing)
+	// ExpiredOnDisk is called after the changes of the same commit.
+	ExpiredOnDisk(Round)
 }

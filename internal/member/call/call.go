@@ -39,6 +39,15 @@ func (timeoutError) Error() string { return "request timed out" }
 
 func (timeoutError) Is(target error) bool { return target == context.DeadlineExceeded }
 
+// Waited is the error of a call that has ended while it was waiting for something that is known.
+type Waited struct {
+	While string // what was going on
+	Err   error
+}
+
+func (w *Waited) Error() string { return w.Err.Error() + ", while " + w.While }
+func (w *Waited) Unwrap() error { return w.Err }
+
 // Deadline applies RequestTimeout if ctx has no deadline.
 func (c *Calls) Deadline(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
@@ -117,7 +126,11 @@ func (c *Calls) leaderless(err error) error {
 			return fmt.Errorf("%w (%w)", c.member.NoLeader(), err)
 		}
 		if errors.Is(err, errTimeout) {
-			return fmt.Errorf("%w after %v", errTimeout, c.limits.timeout)
+			timeout := fmt.Errorf("%w after %v", errTimeout, c.limits.timeout)
+			if w, ok := errors.AsType[*Waited](err); ok {
+				return &Waited{While: w.While, Err: timeout}
+			}
+			return timeout
 		}
 	}
 	if errors.Is(err, kv.ErrNoLeader) && err.Error() == kv.ErrNoLeader.Error() { // err gives no details

@@ -58,7 +58,7 @@ func (v Verdict) topic() Topic {
 		return ""
 	case v.State == Healthy, AboutRoom(v.Reason): // a healthy member advises only about a state that it has kept
 		return TopicDamage
-	case strings.HasPrefix(v.Reason, expireLate):
+	case strings.HasPrefix(v.Reason, expireLate), strings.HasSuffix(v.Reason, Clearing):
 		return TopicLateExpiry
 	case t != "":
 		return t
