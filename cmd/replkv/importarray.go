@@ -9,7 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// arraySplitter cuts the input of import into lines. If that begins with a JSON array, it cuts it into the array's elements instead.
+// arraySplitter cuts the input of import into lines, but keeps the lines of an indented object
+// together. If the input begins with a JSON array, it cuts it into the array's elements instead.
 type arraySplitter struct {
 	line, began int64 // the number of the line at which the rest begins, and at which the latest piece has begun
 	expects     expectation
@@ -27,6 +28,9 @@ const (
 	nothing
 )
 
+// blanks may stand between records. Joined files can have a byte order mark anywhere.
+const blanks = " \t\r\n\uFEFF"
+
 // split is a bufio.SplitFunc.
 func (s *arraySplitter) split(data []byte, atEOF bool) (advance int, piece []byte, err error) {
 	for n := 1; n > 0 && piece == nil && err == nil; advance += n { // at the end of the input, a Scanner stops unless it gets a piece
@@ -39,9 +43,9 @@ func (s *arraySplitter) split(data []byte, atEOF bool) (advance int, piece []byt
 
 func (s *arraySplitter) next(data []byte, atEOF bool) (advance int, piece []byte, err error) {
 	if s.expects == moreLines {
-		return bufio.ScanLines(data, atEOF)
+		return s.lines(data, atEOF)
 	}
-	if blank := len(data) - len(bytes.TrimLeft(data, " \t\r\n\uFEFF")); blank > 0 {
+	if blank := len(data) - len(bytes.TrimLeft(data, blanks)); blank > 0 {
 		return blank, nil, nil
 	}
 	switch {
@@ -50,7 +54,7 @@ func (s *arraySplitter) next(data []byte, atEOF bool) (advance int, piece []byte
 		err = badUsage("line %d: the array does not end", s.line)
 	case s.expects == anyStart && data[0] != '[':
 		s.expects = moreLines
-		return bufio.ScanLines(data, atEOF)
+		return s.lines(data, atEOF)
 	case s.expects == anyStart:
 		s.expects, advance = elementOrEnd, 1
 	case data[0] == ']' && (s.expects == elementOrEnd || s.expects == commaOrEnd):
@@ -65,6 +69,36 @@ func (s *arraySplitter) next(data []byte, atEOF bool) (advance int, piece []byte
 		return s.element(data, atEOF)
 	}
 	return advance, nil, err
+}
+
+// lines cuts off a line, or all lines of an object that continues beyond its first. It leaves a
+// mistake within the first line to parseRecord.
+func (s *arraySplitter) lines(data []byte, atEOF bool) (advance int, piece []byte, err error) {
+	advance, piece, err = bufio.ScanLines(data, atEOF)
+	text := bytes.Trim(piece, blanks)
+	if !bytes.HasPrefix(text, []byte("{")) || bytes.HasSuffix(text, []byte("}")) {
+		return advance, piece, err
+	}
+	start := bytes.IndexByte(data, '{')
+	var object json.RawMessage
+	err = json.NewDecoder(bytes.NewReader(data[start:])).Decode(&object)
+	end := start + len(object)
+	wrong, invalid := errors.AsType[*json.SyntaxError](err)
+	if invalid {
+		end = start + int(wrong.Offset)
+	}
+	switch {
+	case err != nil && !invalid && !atEOF:
+		return 0, nil, nil
+	case err != nil && !invalid:
+		return 0, nil, badUsage("line %d: the object does not end before the input does", s.line)
+	case end <= advance:
+		return advance, piece, nil
+	case invalid:
+		at := s.line + int64(bytes.Count(data[:end-1], []byte("\n")))
+		return 0, nil, badUsage("line %d: the object does not end on this line, and line %d does not continue it: %v", s.line, at, err)
+	}
+	return end, object, nil
 }
 
 func (s *arraySplitter) element(data []byte, atEOF bool) (advance int, piece []byte, err error) {

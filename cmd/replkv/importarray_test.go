@@ -1,0 +1,39 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+	"testing/iotest"
+)
+
+func TestImportAcceptsIndentedObjects(t *testing.T) {
+	const indented = "{\n  \"key\": \"a\",\n  \"value\": \"}\",\n  \"owner\": {\n  }\n}\n"
+	const compact = `{"key":"b","value":"{"}` + "\n"
+	for text, want := range map[string]string{
+		indented + compact + "\n\uFEFF  " + indented: "1 a=}, 7 b={, 9 a=}, ",
+		compact + strings.TrimSpace(indented):        "1 b={, 2 a=}, ",
+		indented + "{\n  \"key\": \"c\"\n}":          "1 a=}, line 7: it needs either value or valueBase64",
+		indented + "{\n  \"key\": \"c\",\n":          "1 a=}, line 7: the object does not end before the input does",
+		`{"key":"c","value":"x` + "\n" + compact:     "line 1: the object does not end on this line",
+		`{"key":"c","value":""},` + "\n" + compact:   "line 1: there is more after the object",
+		"{\n\"key\": \"c\"\n\"value\": \"\"\n}": "line 1: the object does not end on this line, and line 3 does not continue it: " +
+			`invalid character '"' after object key:value pair`,
+	} {
+		windows := strings.ReplaceAll(text, "\n", "\r\n")
+		for _, in := range []io.Reader{strings.NewReader(text), iotest.OneByteReader(strings.NewReader(windows))} {
+			var got strings.Builder
+			for r, err := range readRecords(in, io.Discard) {
+				if err != nil {
+					got.WriteString(err.Error())
+					break
+				}
+				fmt.Fprintf(&got, "%d %s=%s, ", r.line, r.key, r.value)
+			}
+			if got.String() != want {
+				t.Errorf("records of %q = %q, want %q", text, &got, want)
+			}
+		}
+	}
+}
