@@ -15,12 +15,14 @@ import (
 // foreignReader reads the JSON of Consul or etcdctl. It holds one entry at a time, because etcdctl prints all keys on one line.
 //
 // Consul prints an array of impexp.Entry. etcdctl prints an etcdserverpb.RangeResponse, whose field kvs is an array
-// of mvccpb.KeyValue without their empty fields. Several outputs may follow each other, and jq may have unwrapped their entries.
+// of mvccpb.KeyValue without their empty fields. Several outputs may follow each other. jq may have
+// unwrapped their entries, or collected the outputs in an array.
 type foreignReader struct {
 	format importFormat
 	limit  io.LimitedReader // renewed for each entry
 	json   *json.Decoder
 	yield  func(record, error) bool
+	depth  int // how many arrays are open around the next object
 
 	entries, values int64 // values counts those that are not empty
 	flagged, leased someKeys
@@ -76,13 +78,17 @@ func (f *foreignReader) read() error {
 	for first := true; ; first = false {
 		token, err := f.json.Token()
 		switch {
-		case err == io.EOF && !first && f.limit.N > 0:
+		case err == io.EOF && !first && f.depth == 0 && f.limit.N > 0:
 			return nil
 		case err != nil:
 		case token == json.Delim('['):
-			err = f.array()
+			f.depth++
+		case token == json.Delim(']'):
+			f.depth--
 		case token == json.Delim('{'):
 			err = f.object()
+		case f.depth > 0:
+			err = f.notTheFormat("it is not a JSON object")
 		default:
 			err = f.notTheFormat("it is neither a JSON array nor an object")
 		}
@@ -92,7 +98,7 @@ func (f *foreignReader) read() error {
 	}
 }
 
-// array reads entries up to the closing bracket.
+// array reads the entries of kvs up to the closing bracket.
 func (f *foreignReader) array() error {
 	for f.json.More() {
 		var entry jsonFields
@@ -115,9 +121,12 @@ func (f *foreignReader) object() error {
 		if err != nil {
 			return err
 		}
-		name := strings.ToLower(fmt.Sprint(token))
+		name, _ := token.(string)
+		if f.depth == 0 { // of two spellings, the last counts here, and the lower case in an array
+			name = strings.ToLower(name)
+		}
 		var raw json.RawMessage
-		if name == "kvs" {
+		if strings.EqualFold(name, "kvs") {
 			err = f.kvs()
 		} else {
 			err = f.json.Decode(&raw)
@@ -130,6 +139,7 @@ func (f *foreignReader) object() error {
 	if _, err := f.json.Token(); err != nil {
 		return err
 	}
+	fields = fields.lowerCase()
 	switch {
 	case fields.has("kvs"):
 		f.incomplete = f.incomplete || fields.isSet("more")
@@ -214,7 +224,10 @@ func (f *foreignReader) parse(entry jsonFields) (r record, err error) {
 	case r.key == "":
 		return r, f.notTheFormat("it has no key")
 	case f.format == formatConsul && !entry.has("value"):
-		return r, f.notTheFormat("it has no value")
+		// Consul stores an empty value. But a misspelled field must not erase the key's value.
+		if unknown := entry.except(foreignFields[f.format]...); len(unknown) > 0 {
+			return r, f.notTheFormat(fmt.Sprintf("it has no value, but the unknown field %.100q", unknown[0]))
+		}
 	}
 	r.value, err = entry.base64("value")
 	if err != nil {
