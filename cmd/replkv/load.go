@@ -63,6 +63,7 @@ type loader struct {
 	counts   loadCounts
 	touched  inventory.Touches
 	leases   loadedLeases
+	drift    drift
 }
 
 // A page of records is written while the next one is read.
@@ -135,6 +136,7 @@ func (a *app) load(ctx context.Context, what string, l *loader, records iter.Seq
 		shown.show(l.counts.String)
 	}
 	shown.done()
+	l.drift.warn(a.err)
 	if l.counts.Written > 0 {
 		a.warnOfIndexes(ctx, l.db, &l.touched)
 	}
@@ -151,11 +153,29 @@ func (a *app) load(ctx context.Context, what string, l *loader, records iter.Seq
 	return err
 }
 
-// write writes a page. A lease may end at any moment, and then its keys are left out.
+// write writes a page.
 func (l *loader) write(ctx context.Context, records []record) error {
 	leases, usable, failed := l.prepareLeases(ctx, records)
 	records = slices.DeleteFunc(records[:usable], func(r record) bool { return r.lease != 0 && leases[r.lease].needless })
 	l.counts.Existed += int64(usable - len(records))
+	records, err := l.renew(ctx, records, leases)
+	if err != nil {
+		return err
+	}
+	drifting := l.drifting(ctx, records, leases)
+	if err := l.sendAll(ctx, records, leases); err != nil {
+		return err
+	}
+	for _, r := range drifting {
+		if p := leases[r.lease]; !p.ended {
+			l.drift.count(r, p.target)
+		}
+	}
+	return failed
+}
+
+// sendAll writes the records. A lease may end at any moment, and then its keys are left out.
+func (l *loader) sendAll(ctx context.Context, records []record, leases map[kv.LeaseID]*pageLease) error {
 	for {
 		n := len(records)
 		records = slices.DeleteFunc(records, func(r record) bool { return r.lease != 0 && leases[r.lease].ended })
@@ -163,7 +183,7 @@ func (l *loader) write(ctx context.Context, records []record) error {
 		passed, err := l.send(ctx, records, leases)
 		stopped, ok := errors.AsType[*kv.BulkError](err)
 		if !ok {
-			return cmp.Or(err, failed)
+			return err
 		}
 		if len(stopped.Unknown) > 0 || stopped.Refused == nil || !errors.Is(err, kv.ErrLeaseNotFound) || records[stopped.Refused.Number].lease == 0 {
 			return explainStop(stopped, records)

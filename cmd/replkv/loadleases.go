@@ -32,7 +32,14 @@ type loadedLeases struct {
 type target struct {
 	id    kv.LeaseID
 	until time.Duration // it does not expire earlier than this long after the load began; 0 if that is not known
+	left  time.Duration // its remaining time when the load created it or looked it up
+
+	// ownTTL is the whole TTL of a lease that kv.TTL may have created. It is set only for the page
+	// that has looked up the lease.
+	ownTTL time.Duration
 }
+
+func (t target) note() leaseNote { return leaseNote{int64(t.id), int64(t.until), int64(t.left)} }
 
 // pageLease is a lease of the input that the current page uses.
 type pageLease struct {
@@ -60,7 +67,8 @@ func (l *loader) prepareLeases(ctx context.Context, records []record) (leases ma
 			if err != nil {
 				return nil, 0, err
 			}
-			leases[r.lease] = &pageLease{target: target{kv.LeaseID(note[0]), time.Duration(note[1])}, first: i}
+			known := target{id: kv.LeaseID(note[0]), until: time.Duration(note[1]), left: time.Duration(note[2])}
+			leases[r.lease] = &pageLease{target: known, first: i}
 			ordered = append(ordered, leases[r.lease])
 		}
 		leases[r.lease].keys = append(leases[r.lease].keys, r.key)
@@ -71,7 +79,7 @@ func (l *loader) prepareLeases(ctx context.Context, records []record) (leases ma
 		return leases, usable, fmt.Errorf("%v: %w; everything before that is done", records[usable], failed)
 	}
 	for _, p := range ordered {
-		if err := l.leases.targets.put(records[p.first].lease, leaseNote{int64(p.id), int64(p.until)}); err != nil {
+		if err := l.leases.targets.put(records[p.first].lease, p.note()); err != nil {
 			return nil, 0, err
 		}
 	}
@@ -81,7 +89,7 @@ func (l *loader) prepareLeases(ctx context.Context, records []record) (leases ma
 // prepare completes the lease whose first record in the page is r.
 func (l *loader) prepare(ctx context.Context, p *pageLease, r record) (err error) {
 	switch {
-	case p.id != 0 && (p.until == 0 || time.Since(l.leases.began) < p.until):
+	case p.id != 0 && time.Since(l.leases.began) < p.until:
 		return nil
 	case p.id != 0: // to ask is much cheaper than a refused batch
 		p.target, err = l.presumed(ctx, p.id)
@@ -102,8 +110,13 @@ func (l *loader) prepare(ctx context.Context, p *pageLease, r record) (err error
 
 func (l *loader) existing(ctx context.Context, id kv.LeaseID) (target, error) {
 	asked := time.Since(l.leases.began)
-	info, err := l.db.TimeToLive(ctx, id)
-	return target{id, asked + info.Remaining}, err
+	var kind leasemove.Kind
+	info, err := l.db.TimeToLive(ctx, id, leasemove.KindTo(&kind))
+	found := target{id: id, until: asked + info.Remaining, left: info.Remaining}
+	if kind != leasemove.Granted { // before v0.6.0, a server does not report the kind
+		found.ownTTL = info.TTL
+	}
+	return found, err
 }
 
 // presumed is like existing, but accepts a lease that the caller may not look up. Attaching a key does not need that right.
@@ -120,8 +133,12 @@ func (l *loader) presumed(ctx context.Context, id kv.LeaseID) (target, error) {
 func (l *loader) choose(ctx context.Context, p *pageLease, r record) (err error) {
 	if l.ifAbsent {
 		p.id, p.needless = l.attached(ctx, p.keys, r)
-		if p.id != 0 || p.needless {
+		if p.needless {
 			return nil
+		}
+		if p.id != 0 {
+			p.target, err = l.presumed(ctx, p.id)
+			return err
 		}
 	}
 	p.target, err = l.create(ctx, r, r.lease)
@@ -142,8 +159,8 @@ func (l *loader) choose(ctx context.Context, p *pageLease, r record) (err error)
 // keysRead limits how many keys of a lease attached reads.
 const keysRead = 32
 
-// attached returns r's lease or its substitute if one of the keys has it in the cluster. Otherwise it reports whether all
-// keys are known to exist. A key that the caller cannot read counts as absent.
+// attached returns r's lease or its substitute if one of the keys has it in the cluster. It also
+// reports whether all keys are known to exist. A key that the caller cannot read counts as absent.
 func (l *loader) attached(ctx context.Context, keys []string, r record) (id kv.LeaseID, allExist bool) {
 	found := 0
 	for _, key := range keys[:min(len(keys), keysRead)] {
@@ -153,7 +170,7 @@ func (l *loader) attached(ctx context.Context, keys []string, r record) (id kv.L
 		case err != nil:
 			return 0, false
 		case item.Lease == r.lease, item.Lease == r.substitute():
-			return item.Lease, false
+			return item.Lease, found+1 == len(keys)
 		default:
 			found++
 		}
@@ -186,7 +203,7 @@ func (l *loader) create(ctx context.Context, r record, id kv.LeaseID) (target, e
 			whyGranted = `the cluster's format is below 5, which "replkv upgrade" changes`
 			l.leases.grantOnly.Store(&whyGranted)
 		case !errors.Is(err, kv.ErrInvalidArgument):
-			return target{id, asked + left}, err
+			return target{id: id, until: asked + left, left: left}, err
 		case r.wholeTTL > kv.MaxLeaseTTL:
 			whyGranted = "the server refuses a whole TTL above 30 days"
 		default:
@@ -200,7 +217,7 @@ func (l *loader) create(ctx context.Context, r record, id kv.LeaseID) (target, e
 			fmt.Fprintf(l.leases.notes, "replkv: %s. So these keys get leases from Grant: downtime does not count for them, and a keep-alive gives only the time that was left\n", whyGranted)
 		})
 	}
-	return target{id, asked + r.ttl}, err
+	return target{id: id, until: asked + r.ttl, left: r.ttl}, err
 }
 
 // lost handles a lease that the write of r has not found. The lease of a TTL also ends when its last key leaves, which the

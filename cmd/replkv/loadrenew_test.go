@@ -1,0 +1,248 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/testkit/sweep"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/replkvtest"
+)
+
+const oneDay = 24 * time.Hour
+
+// timedLine returns a line of an export from the cluster "here", with the value "new" in JSON.
+func timedLine(key string, id kv.LeaseID, ttl time.Duration) string {
+	const format = `{"key":%q,"value":"\"new\"","lease":%d,"ttl":%d,"leaseKind":"ttl","cluster":"here"}` + "\n"
+	return fmt.Sprintf(format, key, id, ttl/time.Second)
+}
+
+func setWithTTL(t *testing.T, db kv.Store, key string, ttl time.Duration) kv.LeaseID {
+	t.Helper()
+	_, err := db.Set(t.Context(), key, []byte("old"), kv.TTL(ttl))
+	succeeds(t, err)
+	return leaseOfKey(t, db, key).ID
+}
+
+// wantImported checks that a key has the value of timedLine, and the given lease and time.
+func wantImported(t *testing.T, db kv.Store, key string, id kv.LeaseID, left time.Duration) {
+	t.Helper()
+	item, err := db.Get(t.Context(), key)
+	succeeds(t, err)
+	got := leaseOfKey(t, db, key)
+	if string(item.Value) != `"new"` || got.ID != id || (got.Remaining-left).Abs() > 5*time.Second {
+		t.Errorf(`%s = %s with lease %d for %v, want "new" with lease %d for %v`, key, item.Value, got.ID, got.Remaining, id, left)
+	}
+}
+
+// wantNotice checks that notes is one line with the given text, or empty if that text is.
+func wantNotice(t *testing.T, notes, want string) {
+	t.Helper()
+	if !strings.Contains(notes, want) || strings.Count(notes, "\n") != min(len(want), 1) {
+		t.Errorf("notice = %q, want %q", notes, want)
+	}
+}
+
+func TestThreeImportsRenewOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := replkvtest.Client(t, replkvtest.Open(t))
+		short := setWithTTL(t, db, "short", 12*time.Second)
+		long := setWithTTL(t, db, "long", 2*time.Hour)
+		time.Sleep(time.Second)
+		text := timedLine("short", short, oneDay) + timedLine("long", long, 2*time.Hour-time.Second)
+		for i := range time.Duration(3) {
+			wantNotice(t, importText(t, &loader{db: db}, text, loadCounts{Written: 2}), "")
+			wantImported(t, db, "short", short, oneDay-i*time.Minute)
+			wantImported(t, db, "long", long, 2*time.Hour-i*time.Minute)
+			time.Sleep(time.Minute)
+		}
+		if item, err := db.Get(t.Context(), "short"); err != nil || item.Version != 4 {
+			t.Errorf("version = %d (%v), want 4: one write for each import", item.Version, err)
+		}
+		if got := leaseOfKey(t, db, "long").TTL; got != 2*time.Hour {
+			t.Errorf("whole TTL of long = %v, want 2h", got)
+		}
+	})
+}
+
+func TestImportCountsKeysWithAnotherTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := replkvtest.Open(t)
+		aged := setWithTTL(t, db, "aged", time.Hour)
+		time.Sleep(50 * time.Minute)
+		long := setWithTTL(t, db, "long", oneDay)
+		granted, err := db.Grant(t.Context(), time.Minute)
+		succeeds(t, err)
+		_, err = db.Set(t.Context(), "lock", nil, kv.WithLease(granted))
+		succeeds(t, err)
+		text := timedLine("aged", aged, time.Hour) + timedLine("long", long, time.Hour) + timedLine("lock", granted, oneDay)
+		text += timedLine("fresh", 7, time.Hour) + timedLine("edited", 7, oneDay)
+		notes := importText(t, &loader{db: db}, text, loadCounts{Written: 5})
+		wantNotice(t, notes, `much earlier for 3 keys, such as "aged"; much later for the key "long".`)
+		wantImported(t, db, "aged", aged, 10*time.Minute)
+		wantImported(t, db, "long", long, oneDay)
+		wantImported(t, db, "lock", granted, time.Minute)
+		wantImported(t, db, "edited", 7, time.Hour)
+	})
+}
+
+func TestImportOfPartOfAnIndexedTable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := replkvtest.Open(t)
+		users := kv.IndexedTable[string]{Store: db, Prefix: "users/", Indexes: []kv.Index[string]{{Name: "word", Values: strings.Fields}}}
+		_, err := users.Set(t.Context(), "ann", "new", kv.TTL(time.Hour))
+		succeeds(t, err)
+		before := leaseOfKey(t, db, "users/ann")
+		keys, err := db.Count(t.Context(), kv.All())
+		succeeds(t, err)
+		notes := importText(t, &loader{db: db}, timedLine("users/ann", before.ID, oneDay), loadCounts{Written: 1})
+		wantNotice(t, notes[:strings.Index(notes, "warning: table")], `much earlier for the key "users/ann"`)
+		wantImported(t, db, "users/ann", before.ID, time.Hour)
+		if got := leaseOfKey(t, db, "users/ann").Keys; len(got) < 2 || !slices.Equal(got, before.Keys) {
+			t.Errorf("keys of the lease = %q, want the record and its index row, %q", got, before.Keys)
+		}
+		if got, err := db.Count(t.Context(), kv.All()); got != keys {
+			t.Errorf("number of keys = %d (%v), want %d", got, err, keys)
+		}
+	})
+}
+
+// beforeRenewal calls a function before each transaction that sets a TTL, and fails with its error.
+type beforeRenewal struct {
+	kv.Store
+	do func() error
+}
+
+func (s beforeRenewal) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
+	if len(t.Then) > 0 && t.Then[0].TTL != 0 {
+		if err := s.do(); err != nil {
+			return kv.TxnResult{}, err
+		}
+	}
+	return s.Store.Txn(ctx, t)
+}
+
+func TestImportKeepsALeaseThatAnotherKeyJoins(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := replkvtest.Client(t, replkvtest.Open(t))
+		id := setWithTTL(t, db, "a", time.Hour)
+		joining := beforeRenewal{db, func() error {
+			_, err := db.Set(t.Context(), "row", nil, kv.WithLease(id))
+			return err
+		}}
+		notes := importText(t, &loader{db: joining}, timedLine("a", id, oneDay), loadCounts{Written: 1})
+		wantNotice(t, notes, `much earlier for the key "a"`)
+		wantImported(t, db, "a", id, time.Hour)
+		if got := leaseOfKey(t, db, "a").Keys; !slices.Equal(got, []string{"a", "row"}) {
+			t.Errorf("keys of the lease = %q, want a and row", got)
+		}
+		if item, err := db.Get(t.Context(), "a"); err != nil || item.Version != 2 {
+			t.Errorf("version = %d (%v), want 2: the key must not leave its lease and return", item.Version, err)
+		}
+	})
+}
+
+func TestImportKeepsALeaseThatItMayNotRenew(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := replkvtest.Client(t, replkvtest.Open(t))
+		id := setWithTTL(t, db, "a", time.Hour)
+		for _, c := range []struct {
+			db   kv.Store
+			ttl  time.Duration
+			want string
+		}{
+			{hiddenLeases{db}, oneDay, `at an unknown time for the key "a"`},
+			{beforeRenewal{db, func() error { return kv.ErrPermissionDenied }}, oneDay, "much earlier"},
+			{beforeRenewal{db, func() error { return kv.ErrOverloaded }}, oneDay, "much earlier"},
+		} {
+			wantNotice(t, importText(t, &loader{db: c.db}, timedLine("a", id, c.ttl), loadCounts{Written: 1}), c.want)
+			wantImported(t, db, "a", id, time.Hour)
+		}
+	})
+}
+
+// withoutKind answers as a server before v0.6.0 does.
+type withoutKind struct{ kv.Store }
+
+func (s withoutKind) TimeToLive(ctx context.Context, id kv.LeaseID, _ ...kv.LeaseOption) (kv.LeaseInfo, error) {
+	return s.Store.TimeToLive(ctx, id)
+}
+
+func TestImportRenewsALeaseOfUnknownKind(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := replkvtest.Open(t)
+		own := setWithTTL(t, db, "own", time.Hour)
+		granted, err := db.Grant(t.Context(), time.Hour)
+		succeeds(t, err)
+		_, err = db.Set(t.Context(), "lock", nil, kv.WithLease(granted))
+		succeeds(t, err)
+		text := timedLine("own", own, oneDay) + timedLine("lock", granted, oneDay)
+		notes := importText(t, &loader{db: withoutKind{db}}, text, loadCounts{Written: 2})
+		wantNotice(t, notes, `much earlier for the key "lock"`)
+		wantImported(t, db, "own", own, oneDay)
+		wantImported(t, db, "lock", granted, time.Hour)
+	})
+}
+
+func TestRenewalKeepsTheOrderOfAKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := replkvtest.Open(t)
+		id := setWithTTL(t, db, "a", time.Hour)
+		text := timedLine("a", id, oneDay) + `{"key":"a","value":"last"}`
+		importText(t, &loader{db: db}, text, loadCounts{Written: 2})
+		if item, err := db.Get(t.Context(), "a"); string(item.Value) != "last" {
+			t.Errorf("a = %s (%v), want last", item.Value, err)
+		}
+	})
+}
+
+func TestImportIfAbsentCountsOnlyWrittenKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := replkvtest.Open(t)
+		alone := setWithTTL(t, db, "alone", time.Hour)
+		shared := setWithTTL(t, db, "first", time.Hour)
+		text := timedLine("alone", alone, oneDay) + timedLine("first", shared, oneDay) + timedLine("second", shared, oneDay)
+		notes := importText(t, &loader{db: db, ifAbsent: true}, text, loadCounts{Written: 1, Existed: 2})
+		wantNotice(t, notes, `much earlier for the key "second".`)
+		wantImported(t, db, "second", shared, time.Hour)
+		if got := leaseOfKey(t, db, "alone").TTL; got != time.Hour {
+			t.Errorf("whole TTL of a key that is left alone = %v, want 1h", got)
+		}
+	})
+}
+
+func TestCopyFromBackupRenews(t *testing.T) {
+	sweep.Heavy(t)
+	t.Parallel()
+	text := secret.Generate()
+	authority, _ := secret.Parse(text)
+	credential, _ := authority.Issue(secret.Rights{Name: "app", Write: []string{"app/"}, Expires: time.Now().Add(time.Hour)})
+	l, addr := listenLocally(t)
+	db := openStore(t, replkv.Config{Peers: "a=" + addr, Secret: text, Listener: l})
+	id := setWithTTL(t, db, "app/a", oneDay)
+	setWithTTL(t, db, "app/b", time.Hour)
+	var backup strings.Builder
+	_, err := db.Backup(t.Context(), &backup)
+	from := filepath.Join(t.TempDir(), "backup")
+	caller := filepath.Join(t.TempDir(), "caller")
+	succeeds(t, errors.Join(err, os.WriteFile(from, []byte(backup.String()), 0o600)))
+	for _, key := range []string{text, credential} {
+		succeeds(t, os.WriteFile(caller, []byte(key), 0o600))
+		setWithTTL(t, db, "app/a", time.Minute)
+		setWithTTL(t, db, "app/b", oneDay)
+		call(t, 0, `much later for the key "app/b"`, "copy", "--from", from, "-e", addr, "--secret-file", caller)
+		if got := leaseOfKey(t, db, "app/a"); got.ID != id || got.Remaining < 23*time.Hour {
+			t.Errorf("app/a has lease %d for %v, want lease %d for about a day", got.ID, got.Remaining, id)
+		}
+	}
+}
