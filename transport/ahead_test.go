@@ -26,8 +26,7 @@ func newAheadPair(t *testing.T, n *memnet.Network) *aheadPair {
 	return p
 }
 
-// begin makes the follower acknowledge entry 1 twice: first on a new stream, then on the same
-// stream. The first response on a stream does not count, because it may come from another process.
+// begin makes the follower acknowledge entry 1, and then a request without entries.
 func (p *aheadPair) begin() {
 	p.Helper()
 	p.append(1, 1, true)

@@ -133,7 +133,7 @@ var ofReplication = []mutant{
 	{
 		name: "acknowledgements still count after the follower has lost its log",
 		file: "transport/ahead.go",
-		old:  "a.epoch++\n\ta.index = 0\n\ta.drop()",
+		old:  "a.epoch++\n\ta.resetLocked()",
 		new:  "a.drop()",
 		by:   trial{pkg: "transport", run: "^TestNewAddressClearsAcknowledgements$|^TestSnapshotClearsAcknowledgements$", why: `although no process listens there|dropped entries count as stored`},
 	},
