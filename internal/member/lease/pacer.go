@@ -21,10 +21,11 @@ import (
 //   - A round with several leases exceeds maxWork only if the round before it has left leases that
 //     were due. So the size of a round tells whether its class is behind.
 //   - While a class is behind, it has a debt. The leases and keys that any member adds raise the
-//     debt, and each round lowers it by half of its work. A renewal adds nothing.
+//     debt, and each round lowers it by half of its work. A renewal adds nothing, but only apply
+//     can tell, so it waits like any other write.
 //
-// A write waits while the debt is too high, but never for long. If the waits are not enough, or a
-// member of v0.6.0 writes without them, the leader falls back to larger rounds; see startRound.
+// A write waits while the debt is too high, but never for long. If the waits are not enough, the
+// leader falls back to larger rounds; see class.limit.
 //
 // The zero value is ready to use.
 type Pacer struct {
@@ -37,7 +38,6 @@ type Pacer struct {
 // These limits on the debt are in units of work, like maxWork. The limit for small writes leaves
 // room for a large write of each member, so that a login does not wait behind a bulk load.
 const (
-	smallWrite   = maxWork / 8
 	debtForLarge = maxWork
 	debtForSmall = 12 * maxWork
 	// mostDebt limits what small writes have to wait for after others have given up waiting.
@@ -76,6 +76,7 @@ type Load struct {
 	classes  uint64 // has a bit for each class with work
 	work     [leasetable.Classes]uint32
 	shortest time.Duration
+	large    bool // it has a transaction that loads keys in bulk
 }
 
 // Add adds an operation, which must be valid.
@@ -84,6 +85,7 @@ func (l *Load) Add(op *command.Op) {
 	case command.Set, command.Add, command.Recreate:
 		l.addKey(time.Duration(op.TTL) * time.Millisecond)
 	case command.Txn:
+		l.large = l.large || command.LoadsInBulk(op.Txn)
 		for step := range command.Steps(op.Txn) {
 			l.addKey(time.Duration(command.Millis(step.TTL)) * time.Millisecond)
 		}
@@ -172,10 +174,10 @@ func (p *Pacer) join(l *Load) (_ *Turn, admitted bool) {
 	}
 	t := &Turn{pacer: p, class: class, work: work, ready: make(chan struct{})}
 	p.turns++
-	if work <= smallWrite {
-		class.small = append(class.small, t)
-	} else {
+	if l.large {
 		class.large = append(class.large, t)
+	} else {
+		class.small = append(class.small, t)
 	}
 	class.admit()
 	return t, t.admitted
