@@ -16,6 +16,11 @@ import (
 
 // spread puts a round trip between all members, and waits until they have measured it.
 func (c *Cluster) spread(members int, roundTrip time.Duration) {
+	c.separate(members, roundTrip)
+	time.Sleep(10 * time.Second)
+}
+
+func (c *Cluster) separate(members int, roundTrip time.Duration) {
 	for i := range members {
 		for j := range members {
 			if i != j {
@@ -23,7 +28,14 @@ func (c *Cluster) spread(members int, roundTrip time.Duration) {
 			}
 		}
 	}
-	time.Sleep(10 * time.Second)
+}
+
+// distant returns spread members with the default timeouts, which member 0 leads.
+func distant(t *testing.T, members int, roundTrip time.Duration, opts ...Option) *Cluster {
+	c := NewCluster(t, members, append(opts, patient(time.Second))...)
+	c.Lead(0)
+	c.spread(members, roundTrip)
+	return c
 }
 
 // arrivals calls set independently, about once per millisecond, and returns the sorted latencies.
