@@ -13,7 +13,7 @@ func FormatBytes(n int64) string {
 	v, unit := float64(n), ""
 	for _, unit = range []string{"KiB", "MiB", "GiB", "TiB"} {
 		v /= 1 << 10
-		if v < 1000 {
+		if v < 999.5 { // more would be rounded to 1e+03
 			break
 		}
 	}
