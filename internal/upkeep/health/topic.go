@@ -58,7 +58,7 @@ func (v Verdict) topic() Topic {
 		return ""
 	case v.State == Healthy, AboutRoom(v.Reason): // a healthy member advises only about a state that it has kept
 		return TopicDamage
-	case strings.HasPrefix(v.Reason, expireLate), strings.HasSuffix(v.Reason, Clearing):
+	case strings.HasPrefix(v.Reason, expireLate), strings.Contains(v.Reason, Clearing):
 		return TopicLateExpiry
 	case t != "":
 		return t
@@ -72,7 +72,7 @@ func TopicOf(v Verdict, f *Facts) Topic {
 	switch {
 	case v.Cause == CauseQuota && f.Lacks != "":
 		return TopicDisk
-	case v.Cause == CauseMember && v.Reason == f.Leader.Problem.Text && f.Leader.Problem.aboutRoom():
+	case v.Cause == CauseMember && strings.HasPrefix(v.Reason, f.Leader.Problem.Text) && f.Leader.Problem.aboutRoom():
 		return TopicDamage
 	case v.Cause == CauseNoQuorum:
 		return topicOfOutage(f.absentVoters())
