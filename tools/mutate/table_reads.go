@@ -40,7 +40,7 @@ var ofReads = []mutant{
 	{
 		name: "a follower's request counts as a quorum in a cluster with four voters",
 		file: "internal/member/consensus/reads.go",
-		old:  "len(voters) <= 3",
+		old:  "len(voters) <= votersOfOneTrip",
 		new:  "len(voters) <= 4",
 		by:   trial{pkg: "internal/member/consensus", run: "^TestRequestConfirms$", why: `asked others: false`},
 	},

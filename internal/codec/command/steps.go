@@ -24,21 +24,6 @@ func walk(t *kv.Txn, yield func(*kv.Op) bool) bool {
 	return true
 }
 
-// bulkKeys is the number of keys with a TTL above which a transaction loads them in bulk.
-const bulkKeys = 64
-
-// LoadsInBulk reports whether t sets many keys with a TTL. While expiry is behind, members hold
-// such a transaction back longer than other writes.
-func LoadsInBulk(t *kv.Txn) bool {
-	keys := 0
-	for op := range Steps(t) {
-		if op.TTL > 0 {
-			keys++
-		}
-	}
-	return keys > bulkKeys
-}
-
 // LongestTTL returns the longest TTL in any branch of t.
 func LongestTTL(t *kv.Txn) (ttl time.Duration) {
 	for op := range Steps(t) {
