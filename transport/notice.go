@@ -56,10 +56,9 @@ func (a *ahead) committed(index, term uint64) {
 	a.late.Reset(delay)
 }
 
-// owesNotice reports whether the commit index should be sent without entries. Once raft has stopped
-// making requests, this member may no longer lead.
+// owesNotice reports whether the commit index should be sent without entries.
 func (a *ahead) owesNotice() bool {
-	return a.told < a.commit && a.index > 0 && !time.Now().Before(a.due) && !a.stale(a.askedAt)
+	return a.told < a.commit && a.index > 0 && !time.Now().Before(a.due) && a.replicates()
 }
 
 // tell records that an append with this commit index is being sent.
