@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	pb "github.com/Jille/raft-grpc-transport/proto"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
@@ -22,14 +23,24 @@ import (
 
 // blackHole loses the requests between members that its rule selects. Their senders notice nothing.
 type blackHole struct {
-	rule atomic.Pointer[func(from int, to string, bytes int) bool]
+	rule atomic.Pointer[func(from int, to string, msg proto.Message) bool]
 }
 
-func (h *blackHole) set(rule func(from int, to string, bytes int) bool) { h.rule.Store(&rule) }
+func (h *blackHole) set(rule func(from int, to string, bytes int) bool) {
+	h.rule.Store(new(func(from int, to string, msg proto.Message) bool { return rule(from, to, proto.Size(msg)) }))
+}
+
+// loseEntries loses the appends of a member that have entries.
+func (h *blackHole) loseEntries(member int) {
+	h.rule.Store(new(func(from int, _ string, msg proto.Message) bool {
+		req, _ := msg.(*pb.AppendEntriesRequest)
+		return from == member && len(req.GetEntries()) > 0
+	}))
+}
 
 func (h *blackHole) pass(ctx context.Context, from int, msg any) error {
 	md, _ := metadata.FromOutgoingContext(ctx)
-	if rule := h.rule.Load(); rule != nil && (*rule)(from, md.Get("replkv-to")[0], proto.Size(msg.(proto.Message))) {
+	if rule := h.rule.Load(); rule != nil && (*rule)(from, md.Get("replkv-to")[0], msg.(proto.Message)) {
 		<-ctx.Done()
 	}
 	return ctx.Err()

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
@@ -91,6 +92,70 @@ func TestUpdatesAreFairAtAnyDistance(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestWinnerWaitsOnlyWhileThatHelps has a loser beside the leader, and a distant member that makes no calls. Sets on the
+// leader make each run of the loser fail.
+func TestWinnerWaitsOnlyWhileThatHelps(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := distant(t, 3, 150*time.Millisecond)
+		c.spread(2, 2*time.Millisecond)
+		update := func(ctx context.Context, db *replkv.DB, during func()) error {
+			_, err := db.Update(ctx, func(tx *replkv.Tx) error {
+				if _, err := tx.Get("key"); err != nil && !errors.Is(err, replkv.ErrNotFound) {
+					return err
+				}
+				during()
+				return tx.Set("other", nil)
+			})
+			return err
+		}
+		losing, stop := context.WithCancel(t.Context())
+		lost := make(chan error)
+		go func() {
+			lost <- update(losing, c.DB(1), func() { c.DB(0).Set(losing, "key", nil) })
+		}()
+		var slowest time.Duration
+		for range 10 {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			began := time.Now()
+			if err := update(ctx, c.DB(0), func() {}); err != nil {
+				t.Error(err)
+			}
+			cancel()
+			slowest = max(slowest, time.Since(began))
+		}
+		stop()
+		if err := <-lost; !errors.Is(err, context.Canceled) {
+			t.Errorf("the loser returns %v, want it to lose until it is canceled", err)
+		}
+		if slowest > 100*time.Millisecond {
+			t.Errorf("the leader's slowest Update takes %v, want at most 100ms", slowest)
+		}
+	})
+}
+
+func TestNoticeFollowsASlowAppend(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var disks [3]*faultfs.FS
+		c := distant(t, 3, 2*time.Millisecond, func(c *Cluster) {
+			c.wrap = func(i int, under disk.FS) disk.FS {
+				disks[i] = faultfs.New(under)
+				return disks[i]
+			}
+		})
+		for _, fs := range disks[1:] {
+			fs.SetFault(faultfs.Slow(400*time.Millisecond, faultfs.Of(faultfs.Sync, "/log/")))
+			defer fs.SetFault(nil)
+		}
+		_, err := c.DB(0).Set(t.Context(), "key", nil)
+		noErrors(t, err)
+		began := time.Now()
+		exists(t, c.DB(1), "key")
+		if took := time.Since(began); took > 10*time.Millisecond {
+			t.Errorf("a Get on a follower takes %v, want one round trip", took)
+		}
+	})
 }
 
 // TestTransferAddsNoRoundTrip shuts the leader down while the followers write. The writes pause for the vote, the

@@ -17,12 +17,12 @@ import (
 // It also limits how long one Update holds up the queue. That Update may be slow, or may have called one that waits.
 const patience = 2 * time.Second
 
-// tripsOfPatience is added to patience, up to as much again. Before an Update can commit, each other
-// member may commit once, which takes several round trips.
-const tripsOfPatience = 20
+// The network time of writesOfPatience writes is added to patience, up to as much again. Before an
+// Update can commit, each other member may commit once, and the leader several times.
+const writesOfPatience = 12
 
 func (t *Turns) patience() time.Duration {
-	return t.Busy.Allow(patience) + min(tripsOfPatience*t.longestTrip(), patience)
+	return t.Busy.Allow(patience) + min(writesOfPatience*t.writeTime(""), patience)
 }
 
 // place is an Update's place in the queue of a turn.
