@@ -2,7 +2,6 @@ package replkv
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -128,49 +127,6 @@ func (db *DB) Get(ctx context.Context, key string, opts ...GetOption) (Item, err
 	}
 	db.counts.reads.Add(1)
 	return db.getLocal(ctx, key, o.Revision)
-}
-
-// GetMany returns the items for those keys that exist, by key. A missing key is no error. Like [DB.Get], it sees every
-// write that has returned, but the items may be from different revisions. [DB.View] reads several at one revision.
-//
-// If a key is empty, it returns ErrInvalidArgument and no items.
-func (db *DB) GetMany(ctx context.Context, keys ...string) (map[string]Item, error) {
-	out := make(map[string]Item, len(keys))
-	var failed error
-	err := db.readMany(ctx, keys, func(item Item, err error) bool {
-		if err == nil {
-			out[item.Key] = item
-		} else if !errors.Is(err, ErrNotFound) {
-			failed = err
-		}
-		return failed == nil
-	})
-	if err = cmp.Or(err, failed); err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-// readMany waits once until this member is up to date, and then reads the keys one by one until fn
-// returns false.
-func (db *DB) readMany(ctx context.Context, keys []string, fn func(Item, error) bool) error {
-	if err := db.await(ctx, "GetMany", &kv.ReadOptions{}); err != nil {
-		return err
-	}
-	db.counts.reads.Add(uint64(len(keys)))
-	for _, key := range keys {
-		err := write.CheckKey(key)
-		var item Item
-		if err != nil {
-			err = db.calls.Wrap("Get", OutcomeNotDone, err)
-		} else {
-			item, err = db.getLocal(ctx, key, 0)
-		}
-		if !fn(item, err) {
-			break
-		}
-	}
-	return nil
 }
 
 // readError returns the error for a failed read of the local state. Once the store has stopped, it
@@ -367,14 +323,19 @@ func despiteDamage[T any](ctx context.Context, db *DB, read func() (T, error)) (
 
 // getLocal returns the item stored under key at revision rev, or at the newest revision if rev is 0.
 func (db *DB) getLocal(ctx context.Context, key string, rev Revision) (Item, error) {
-	item, ok, err := hidden.Of(db.state).Cached.Get(key, rev)
-	if ok && err == nil {
-		return item, nil
-	}
-	if err != nil && !errors.Is(err, ErrCorrupt) {
-		return Item{}, db.readError("Get", err)
+	if item, answered, err := db.getCached(key, rev); answered {
+		return item, err
 	}
 	return fromState(ctx, db, "Get", func() (Item, error) { return db.state.Get(key, rev) }, nil)
+}
+
+// getCached is like getLocal. answered is false if the read needs the disk.
+func (db *DB) getCached(key string, rev Revision) (item Item, answered bool, err error) {
+	item, answered, err = hidden.Of(db.state).Cached.Get(key, rev)
+	if err != nil && !errors.Is(err, ErrCorrupt) {
+		return Item{}, true, db.readError("Get", err)
+	}
+	return item, answered && err == nil, nil
 }
 
 // page is a part of a scan.

@@ -342,8 +342,8 @@ func errorText(err error) string {
 }
 
 // ReadMany implements service.Backend.
-func (b serviceBackend) ReadMany(ctx context.Context, keys []string, fn func(Item, error) bool) error {
-	return b.readMany(ctx, keys, fn)
+func (b serviceBackend) ReadMany(ctx context.Context, keys []string, fn func(Item, error) bool, opts ...ReadOption) error {
+	return b.readMany(ctx, keys, readOptions(opts), fn)
 }
 
 // OpenSession implements service.Backend.

@@ -24,6 +24,9 @@ type link struct {
 	conn *grpc.ClientConn
 	rpc  services
 	why  atomic.Pointer[errUnreachable] // why the latest connection attempt failed
+	// batchesAtRevision is true if the latest member that has told a revision on this link accepts
+	// read options in a GetMany.
+	batchesAtRevision atomic.Bool
 
 	// endpoint.mu protects these.
 	calls, streams int  // that hold it
@@ -105,8 +108,17 @@ func (l *link) works(ctx context.Context, patience time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	err := l.try(ctx, nil, func(ctx context.Context, s services, opts ...grpc.CallOption) error {
-		_, err := s.Revision(ctx, &replkvv1.RevisionRequest{}, opts...)
+		_, err := l.revision(ctx, &replkvv1.RevisionRequest{}, opts...)
 		return err
 	})
 	return err == nil || (!unavailable(err) && !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled))
+}
+
+// revision asks the member for a revision, and notes what else the answer says about the member.
+func (l *link) revision(ctx context.Context, req *replkvv1.RevisionRequest, opts ...grpc.CallOption) (*replkvv1.RevisionResponse, error) {
+	res, err := l.rpc.Revision(ctx, req, opts...)
+	if err == nil {
+		l.batchesAtRevision.Store(res.GetGetManyHasRead())
+	}
+	return res, err
 }

@@ -141,7 +141,7 @@ func (c *Client) Revision(ctx context.Context, opts ...kv.ReadOption) (kv.Revisi
 	err := c.withReadOptions(ctx, readOptions(opts), func(read *replkvv1.ReadOptions) error {
 		req := &replkvv1.RevisionRequest{Read: read}
 		return c.do(ctx, "Revision", reads, func(ctx context.Context, s services, opts ...grpc.CallOption) (err error) {
-			res, err = s.Revision(ctx, req, opts...)
+			res, err = s.hold.revision(ctx, req, opts...)
 			return err
 		})
 	})

@@ -94,12 +94,8 @@ func (t IndexedView[T]) Find(index string, r Range, opts ...ScanOption) iter.Seq
 	return func(yield func(Entry[T], error) bool) {
 		o, err := txScanOptions(r, opts)
 		var s *indexSearch[T]
-		var tx txReader = t.root
-		if t.root.updates() {
-			tx = t.root.freeze()
-		}
 		if err == nil {
-			s, err = t.indexed.searchIn(tx, index, r, o, nil)
+			s, err = t.indexed.searchIn(t.root.readingAhead(), index, r, o)
 		}
 		if err == nil {
 			err = s.run(func(e Entry[T], _ string, err error) bool { return yield(e, err) })
@@ -122,8 +118,7 @@ type indexSearch[T any] struct {
 	mayTidy bool
 	limit   int
 	reverse bool
-	// prefetch, if it is not nil, makes the next Gets of these keys cheap.
-	prefetch func(keys []string) error
+	expect  func(keys []string) // announces the next Gets of tx
 }
 
 // search prepares a search outside a transaction.
@@ -142,25 +137,23 @@ func (t IndexedTable[T]) search(ctx context.Context, index string, r Range, opts
 	if o.ReadAt != nil {
 		*o.ReadAt = rev
 	}
-	from := &pinned{s: t.Store, rev: rev}
-	var prefetch func([]string) error
 	linearizable := o.ReadOptions == ReadOptions{}
-	if linearizable { // GetMany needs a quorum
-		prefetch = func(keys []string) (err error) {
-			from.fetched, err = t.Store.GetMany(ctx, keys...)
-			return err
-		}
-	}
-	s, err := t.searchIn(NewReadTx(ctx, from), index, r, o, prefetch)
+	tx := NewReadTx(ctx, &pinned{s: t.Store, rev: rev})
+	tx.ahead = newBatchReader(t.Store, rev, linearizable)
+	s, err := t.searchIn(tx, index, r, o)
 	if err == nil {
 		s.mayTidy = linearizable
 	}
 	return s, err
 }
 
-func (t IndexedTable[T]) searchIn(tx txReader, index string, r Range, o ScanOptions, prefetch func([]string) error) (*indexSearch[T], error) {
+func (t IndexedTable[T]) searchIn(root *ReadTx, index string, r Range, o ScanOptions) (*indexSearch[T], error) {
 	if o.KeysOnly {
 		return nil, invalid("an index does not support KeysOnly, because each record has to be checked")
+	}
+	var tx txReader = root
+	if root.updates() {
+		tx = root.freeze()
 	}
 	l, err := t.readList(tx)
 	if err != nil {
@@ -170,7 +163,7 @@ func (t IndexedTable[T]) searchIn(tx txReader, index string, r Range, o ScanOpti
 	if err != nil {
 		return nil, err
 	}
-	s := &indexSearch[T]{table: t, tx: tx, list: l, index: x, rows: x.rows(r), limit: o.Limit, reverse: o.Reverse, prefetch: prefetch}
+	s := &indexSearch[T]{table: t, tx: tx, list: l, index: x, rows: x.rows(r), limit: o.Limit, reverse: o.Reverse, expect: root.expect}
 	if x.lags {
 		s.marked, s.marks, err = s.markedRows()
 	}
@@ -213,7 +206,6 @@ func (s *indexSearch[T]) run(found func(e Entry[T], row string, undecodable erro
 			if err != nil && !ok {
 				return err
 			}
-			s.pass(row.Key)
 			if !ok {
 				continue
 			}
@@ -225,6 +217,7 @@ func (s *indexSearch[T]) run(found func(e Entry[T], row string, undecodable erro
 		if len(rows) < size {
 			return nil
 		}
+		s.pass(rows[len(rows)-1].Key)
 	}
 }
 
@@ -248,14 +241,8 @@ func (s *indexSearch[T]) next(size int) (rows []Item, err error) {
 			keys = append(keys, s.table.Prefix+record)
 		}
 	}
-	return rows, s.fetch(keys)
-}
-
-func (s *indexSearch[T]) fetch(keys []string) error {
-	if s.prefetch == nil || len(keys) < 2 {
-		return nil
-	}
-	return s.prefetch(keys)
+	s.expect(keys)
+	return rows, nil
 }
 
 // record returns the record that a row leads to. ok is false if the row is stale. It is true if the record cannot be decoded.

@@ -8,22 +8,15 @@ import (
 	"slices"
 )
 
-// pinned is a Snapshot that reads any KV at one revision. Unlike a View, it has no time limit, and it
-// can fetch many keys in one round trip.
+// pinned is a Snapshot that reads any KV at one revision. Unlike a View, it has no time limit.
 type pinned struct {
-	s       KV
-	rev     Revision
-	fetched map[string]Item // the zero Item if the key was not found
+	s   KV
+	rev Revision
 }
 
 func (p *pinned) Revision() Revision { return p.rev }
 
 func (p *pinned) Get(ctx context.Context, key string) (Item, error) {
-	// GetMany reads the newest state. An item that has not changed since p.rev is also the item at p.rev.
-	if item := p.fetched[key]; item.Key != "" && item.ModRevision <= p.rev {
-		delete(p.fetched, key) // the item belongs to the caller
-		return item, nil
-	}
 	return p.s.Get(ctx, key, AtLeast(p.rev), AtRevision(p.rev))
 }
 
@@ -36,8 +29,9 @@ func (p *pinned) Scan(ctx context.Context, r Range, o ScanOptions) iter.Seq2[Ite
 // than its revision. It notes any other key, and guesses that it does not exist.
 type guessing struct {
 	pinned
-	missed []string
-	bytes  int
+	fetched map[string]Item // the zero Item if the key was not found
+	missed  []string
+	bytes   int
 
 	scanned Range // by the latest scan that has found a first key
 	first   Item
@@ -54,7 +48,7 @@ func newGuessing(ctx context.Context, s KV, likely []string) (*guessing, error) 
 
 // guessAt is like newGuessing, for a revision that the caller has read.
 func guessAt(s KV, rev Revision, likely []string) *guessing {
-	return &guessing{pinned: pinned{s, rev, make(map[string]Item, len(likely))}, missed: likely}
+	return &guessing{pinned: pinned{s, rev}, fetched: make(map[string]Item, len(likely)), missed: likely}
 }
 
 func (g *guessing) Get(_ context.Context, key string) (Item, error) {

@@ -672,8 +672,10 @@ func (x *GetResponse) GetItem() *Item {
 }
 
 type GetManyRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keys          [][]byte               `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"` // at most 4096
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Keys  [][]byte               `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"` // at most 4096
+	// A member before v0.7.0 ignores this field, and does not set read_applied.
+	Read          *ReadOptions `protobuf:"bytes,2,opt,name=read,proto3" json:"read,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -715,11 +717,19 @@ func (x *GetManyRequest) GetKeys() [][]byte {
 	return nil
 }
 
+func (x *GetManyRequest) GetRead() *ReadOptions {
+	if x != nil {
+		return x.Read
+	}
+	return nil
+}
+
 // One result for each key, in the order of the keys. If there are fewer results, the
 // rest did not fit into the message. Request the remaining keys again.
 type GetManyResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Results       []*GetManyResult       `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	ReadApplied   bool                   `protobuf:"varint,2,opt,name=read_applied,json=readApplied,proto3" json:"read_applied,omitempty"` // the request had read options, and the member has used them
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -759,6 +769,13 @@ func (x *GetManyResponse) GetResults() []*GetManyResult {
 		return x.Results
 	}
 	return nil
+}
+
+func (x *GetManyResponse) GetReadApplied() bool {
+	if x != nil {
+		return x.ReadApplied
+	}
+	return false
 }
 
 type GetManyResult struct {
@@ -2915,10 +2932,11 @@ func (x *RevisionRequest) GetRead() *ReadOptions {
 }
 
 type RevisionResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Revision      int64                  `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Revision       int64                  `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	GetManyHasRead bool                   `protobuf:"varint,2,opt,name=get_many_has_read,json=getManyHasRead,proto3" json:"get_many_has_read,omitempty"` // the member knows the field read of GetManyRequest
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RevisionResponse) Reset() {
@@ -2956,6 +2974,13 @@ func (x *RevisionResponse) GetRevision() int64 {
 		return x.Revision
 	}
 	return 0
+}
+
+func (x *RevisionResponse) GetGetManyHasRead() bool {
+	if x != nil {
+		return x.GetManyHasRead
+	}
+	return false
 }
 
 type CompactRequest struct {
@@ -5610,11 +5635,13 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12*\n" +
 	"\x04read\x18\x02 \x01(\v2\x16.replkv.v1.ReadOptionsR\x04read\"2\n" +
 	"\vGetResponse\x12#\n" +
-	"\x04item\x18\x01 \x01(\v2\x0f.replkv.v1.ItemR\x04item\"$\n" +
+	"\x04item\x18\x01 \x01(\v2\x0f.replkv.v1.ItemR\x04item\"P\n" +
 	"\x0eGetManyRequest\x12\x12\n" +
-	"\x04keys\x18\x01 \x03(\fR\x04keys\"E\n" +
+	"\x04keys\x18\x01 \x03(\fR\x04keys\x12*\n" +
+	"\x04read\x18\x02 \x01(\v2\x16.replkv.v1.ReadOptionsR\x04read\"h\n" +
 	"\x0fGetManyResponse\x122\n" +
-	"\aresults\x18\x01 \x03(\v2\x18.replkv.v1.GetManyResultR\aresults\"J\n" +
+	"\aresults\x18\x01 \x03(\v2\x18.replkv.v1.GetManyResultR\aresults\x12!\n" +
+	"\fread_applied\x18\x02 \x01(\bR\vreadApplied\"J\n" +
 	"\rGetManyResult\x12#\n" +
 	"\x04item\x18\x01 \x01(\v2\x0f.replkv.v1.ItemR\x04item\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\fR\x05error\"\xd5\x01\n" +
@@ -5791,9 +5818,10 @@ const file_api_replkv_v1_replkv_proto_rawDesc = "" +
 	"\rCountResponse\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x03R\x05count\"=\n" +
 	"\x0fRevisionRequest\x12*\n" +
-	"\x04read\x18\x01 \x01(\v2\x16.replkv.v1.ReadOptionsR\x04read\".\n" +
+	"\x04read\x18\x01 \x01(\v2\x16.replkv.v1.ReadOptionsR\x04read\"Y\n" +
 	"\x10RevisionResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x03R\brevision\",\n" +
+	"\brevision\x18\x01 \x01(\x03R\brevision\x12)\n" +
+	"\x11get_many_has_read\x18\x02 \x01(\bR\x0egetManyHasRead\",\n" +
 	"\x0eCompactRequest\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\"\x11\n" +
 	"\x0fCompactResponse\"5\n" +
@@ -6142,144 +6170,145 @@ var file_api_replkv_v1_replkv_proto_goTypes = []any{
 var file_api_replkv_v1_replkv_proto_depIdxs = []int32{
 	7,   // 0: replkv.v1.GetRequest.read:type_name -> replkv.v1.ReadOptions
 	5,   // 1: replkv.v1.GetResponse.item:type_name -> replkv.v1.Item
-	13,  // 2: replkv.v1.GetManyResponse.results:type_name -> replkv.v1.GetManyResult
-	5,   // 3: replkv.v1.GetManyResult.item:type_name -> replkv.v1.Item
-	8,   // 4: replkv.v1.SetRequest.condition:type_name -> replkv.v1.Condition
-	5,   // 5: replkv.v1.SetResponse.prev:type_name -> replkv.v1.Item
-	8,   // 6: replkv.v1.DeleteRequest.condition:type_name -> replkv.v1.Condition
-	6,   // 7: replkv.v1.DeleteRangeRequest.range:type_name -> replkv.v1.Range
-	5,   // 8: replkv.v1.DeleteResponse.prev:type_name -> replkv.v1.Item
-	22,  // 9: replkv.v1.TxnRequest.if:type_name -> replkv.v1.Compare
-	23,  // 10: replkv.v1.TxnRequest.then:type_name -> replkv.v1.Operation
-	23,  // 11: replkv.v1.TxnRequest.otherwise:type_name -> replkv.v1.Operation
-	6,   // 12: replkv.v1.Compare.range:type_name -> replkv.v1.Range
-	2,   // 13: replkv.v1.Compare.target:type_name -> replkv.v1.Compare.Target
-	3,   // 14: replkv.v1.Compare.is:type_name -> replkv.v1.Compare.Relation
-	24,  // 15: replkv.v1.Operation.put:type_name -> replkv.v1.PutOperation
-	26,  // 16: replkv.v1.Operation.get:type_name -> replkv.v1.GetOperation
-	27,  // 17: replkv.v1.Operation.delete:type_name -> replkv.v1.DeleteOperation
-	21,  // 18: replkv.v1.Operation.txn:type_name -> replkv.v1.TxnRequest
-	25,  // 19: replkv.v1.Operation.add:type_name -> replkv.v1.AddOperation
-	6,   // 20: replkv.v1.GetOperation.range:type_name -> replkv.v1.Range
-	6,   // 21: replkv.v1.DeleteOperation.range:type_name -> replkv.v1.Range
-	29,  // 22: replkv.v1.TxnResponse.results:type_name -> replkv.v1.OperationResult
-	5,   // 23: replkv.v1.OperationResult.items:type_name -> replkv.v1.Item
-	28,  // 24: replkv.v1.OperationResult.txn:type_name -> replkv.v1.TxnResponse
-	6,   // 25: replkv.v1.ScanRequest.range:type_name -> replkv.v1.Range
-	7,   // 26: replkv.v1.ScanRequest.read:type_name -> replkv.v1.ReadOptions
-	5,   // 27: replkv.v1.ScanResponse.items:type_name -> replkv.v1.Item
-	6,   // 28: replkv.v1.WatchRequest.range:type_name -> replkv.v1.Range
-	34,  // 29: replkv.v1.WatchResponse.events:type_name -> replkv.v1.Event
-	4,   // 30: replkv.v1.Event.kind:type_name -> replkv.v1.Event.Kind
-	5,   // 31: replkv.v1.Event.item:type_name -> replkv.v1.Item
-	5,   // 32: replkv.v1.Event.prev:type_name -> replkv.v1.Item
-	38,  // 33: replkv.v1.WriteRequest.operations:type_name -> replkv.v1.WriteOperation
-	14,  // 34: replkv.v1.WriteOperation.set:type_name -> replkv.v1.SetRequest
-	18,  // 35: replkv.v1.WriteOperation.delete:type_name -> replkv.v1.DeleteRequest
-	19,  // 36: replkv.v1.WriteOperation.delete_range:type_name -> replkv.v1.DeleteRangeRequest
-	21,  // 37: replkv.v1.WriteOperation.txn:type_name -> replkv.v1.TxnRequest
-	16,  // 38: replkv.v1.WriteOperation.add:type_name -> replkv.v1.AddRequest
-	47,  // 39: replkv.v1.WriteOperation.grant:type_name -> replkv.v1.GrantRequest
-	49,  // 40: replkv.v1.WriteOperation.recreate:type_name -> replkv.v1.RecreateRequest
-	50,  // 41: replkv.v1.WriteOperation.revoke:type_name -> replkv.v1.RevokeRequest
-	45,  // 42: replkv.v1.WriteOperation.compact:type_name -> replkv.v1.CompactRequest
-	40,  // 43: replkv.v1.WriteResponse.results:type_name -> replkv.v1.WriteResult
-	5,   // 44: replkv.v1.WriteResult.prev:type_name -> replkv.v1.Item
-	28,  // 45: replkv.v1.WriteResult.txn:type_name -> replkv.v1.TxnResponse
-	6,   // 46: replkv.v1.CountRequest.range:type_name -> replkv.v1.Range
-	7,   // 47: replkv.v1.CountRequest.read:type_name -> replkv.v1.ReadOptions
-	7,   // 48: replkv.v1.RevisionRequest.read:type_name -> replkv.v1.ReadOptions
-	0,   // 49: replkv.v1.LeaseInfo.kind:type_name -> replkv.v1.LeaseKind
-	55,  // 50: replkv.v1.LeasesResponse.leases:type_name -> replkv.v1.LeaseInfo
-	60,  // 51: replkv.v1.StatusResponse.members:type_name -> replkv.v1.Member
-	88,  // 52: replkv.v1.StatusResponse.last_contact:type_name -> google.protobuf.Timestamp
-	62,  // 53: replkv.v1.StatusResponse.last_election:type_name -> replkv.v1.Election
-	88,  // 54: replkv.v1.StatusResponse.certificate_expires:type_name -> google.protobuf.Timestamp
-	85,  // 55: replkv.v1.StatusResponse.upkeep:type_name -> replkv.v1.Upkeep
-	84,  // 56: replkv.v1.StatusResponse.archive:type_name -> replkv.v1.ArchiveStatus
-	61,  // 57: replkv.v1.Member.peer:type_name -> replkv.v1.PeerState
-	88,  // 58: replkv.v1.PeerState.last_contact:type_name -> google.protobuf.Timestamp
-	88,  // 59: replkv.v1.Election.at:type_name -> google.protobuf.Timestamp
-	60,  // 60: replkv.v1.Membership.members:type_name -> replkv.v1.Member
-	7,   // 61: replkv.v1.BackupRequest.read:type_name -> replkv.v1.ReadOptions
-	1,   // 62: replkv.v1.ErrorDetail.outcome:type_name -> replkv.v1.Outcome
-	88,  // 63: replkv.v1.ArchiveStatus.base_time:type_name -> google.protobuf.Timestamp
-	88,  // 64: replkv.v1.Upkeep.scrub_passed:type_name -> google.protobuf.Timestamp
-	88,  // 65: replkv.v1.Upkeep.agreed:type_name -> google.protobuf.Timestamp
-	88,  // 66: replkv.v1.Upkeep.data_agreed:type_name -> google.protobuf.Timestamp
-	9,   // 67: replkv.v1.KV.Get:input_type -> replkv.v1.GetRequest
-	11,  // 68: replkv.v1.KV.GetMany:input_type -> replkv.v1.GetManyRequest
-	14,  // 69: replkv.v1.KV.Set:input_type -> replkv.v1.SetRequest
-	16,  // 70: replkv.v1.KV.Add:input_type -> replkv.v1.AddRequest
-	18,  // 71: replkv.v1.KV.Delete:input_type -> replkv.v1.DeleteRequest
-	19,  // 72: replkv.v1.KV.DeleteRange:input_type -> replkv.v1.DeleteRangeRequest
-	21,  // 73: replkv.v1.KV.Txn:input_type -> replkv.v1.TxnRequest
-	30,  // 74: replkv.v1.KV.Scan:input_type -> replkv.v1.ScanRequest
-	32,  // 75: replkv.v1.KV.Watch:input_type -> replkv.v1.WatchRequest
-	41,  // 76: replkv.v1.KV.Count:input_type -> replkv.v1.CountRequest
-	43,  // 77: replkv.v1.KV.Revision:input_type -> replkv.v1.RevisionRequest
-	35,  // 78: replkv.v1.KV.OpenSession:input_type -> replkv.v1.OpenSessionRequest
-	37,  // 79: replkv.v1.KV.Write:input_type -> replkv.v1.WriteRequest
-	45,  // 80: replkv.v1.KV.Compact:input_type -> replkv.v1.CompactRequest
-	47,  // 81: replkv.v1.Lease.Grant:input_type -> replkv.v1.GrantRequest
-	50,  // 82: replkv.v1.Lease.Revoke:input_type -> replkv.v1.RevokeRequest
-	52,  // 83: replkv.v1.Lease.KeepAlive:input_type -> replkv.v1.KeepAliveRequest
-	54,  // 84: replkv.v1.Lease.TimeToLive:input_type -> replkv.v1.TimeToLiveRequest
-	56,  // 85: replkv.v1.Lease.Leases:input_type -> replkv.v1.LeasesRequest
-	58,  // 86: replkv.v1.Cluster.Status:input_type -> replkv.v1.StatusRequest
-	64,  // 87: replkv.v1.Cluster.Members:input_type -> replkv.v1.MembersRequest
-	65,  // 88: replkv.v1.Cluster.AddVoter:input_type -> replkv.v1.AddVoterRequest
-	66,  // 89: replkv.v1.Cluster.AddNonvoter:input_type -> replkv.v1.AddNonvoterRequest
-	67,  // 90: replkv.v1.Cluster.Promote:input_type -> replkv.v1.PromoteRequest
-	68,  // 91: replkv.v1.Cluster.Remove:input_type -> replkv.v1.RemoveRequest
-	69,  // 92: replkv.v1.Cluster.TransferLeadership:input_type -> replkv.v1.TransferLeadershipRequest
-	45,  // 93: replkv.v1.Cluster.Compact:input_type -> replkv.v1.CompactRequest
-	71,  // 94: replkv.v1.Cluster.Backup:input_type -> replkv.v1.BackupRequest
-	86,  // 95: replkv.v1.Cluster.Upgrade:input_type -> replkv.v1.UpgradeRequest
-	80,  // 96: replkv.v1.Cluster.Scrub:input_type -> replkv.v1.ScrubRequest
-	82,  // 97: replkv.v1.Cluster.AcceptData:input_type -> replkv.v1.AcceptDataRequest
-	73,  // 98: replkv.v1.TextKV.Set:input_type -> replkv.v1.TextSetRequest
-	75,  // 99: replkv.v1.TextKV.Get:input_type -> replkv.v1.TextGetRequest
-	77,  // 100: replkv.v1.TextKV.Delete:input_type -> replkv.v1.TextDeleteRequest
-	10,  // 101: replkv.v1.KV.Get:output_type -> replkv.v1.GetResponse
-	12,  // 102: replkv.v1.KV.GetMany:output_type -> replkv.v1.GetManyResponse
-	15,  // 103: replkv.v1.KV.Set:output_type -> replkv.v1.SetResponse
-	17,  // 104: replkv.v1.KV.Add:output_type -> replkv.v1.AddResponse
-	20,  // 105: replkv.v1.KV.Delete:output_type -> replkv.v1.DeleteResponse
-	20,  // 106: replkv.v1.KV.DeleteRange:output_type -> replkv.v1.DeleteResponse
-	28,  // 107: replkv.v1.KV.Txn:output_type -> replkv.v1.TxnResponse
-	31,  // 108: replkv.v1.KV.Scan:output_type -> replkv.v1.ScanResponse
-	33,  // 109: replkv.v1.KV.Watch:output_type -> replkv.v1.WatchResponse
-	42,  // 110: replkv.v1.KV.Count:output_type -> replkv.v1.CountResponse
-	44,  // 111: replkv.v1.KV.Revision:output_type -> replkv.v1.RevisionResponse
-	36,  // 112: replkv.v1.KV.OpenSession:output_type -> replkv.v1.OpenSessionResponse
-	39,  // 113: replkv.v1.KV.Write:output_type -> replkv.v1.WriteResponse
-	46,  // 114: replkv.v1.KV.Compact:output_type -> replkv.v1.CompactResponse
-	48,  // 115: replkv.v1.Lease.Grant:output_type -> replkv.v1.GrantResponse
-	51,  // 116: replkv.v1.Lease.Revoke:output_type -> replkv.v1.RevokeResponse
-	53,  // 117: replkv.v1.Lease.KeepAlive:output_type -> replkv.v1.KeepAliveResponse
-	55,  // 118: replkv.v1.Lease.TimeToLive:output_type -> replkv.v1.LeaseInfo
-	57,  // 119: replkv.v1.Lease.Leases:output_type -> replkv.v1.LeasesResponse
-	59,  // 120: replkv.v1.Cluster.Status:output_type -> replkv.v1.StatusResponse
-	63,  // 121: replkv.v1.Cluster.Members:output_type -> replkv.v1.Membership
-	63,  // 122: replkv.v1.Cluster.AddVoter:output_type -> replkv.v1.Membership
-	63,  // 123: replkv.v1.Cluster.AddNonvoter:output_type -> replkv.v1.Membership
-	63,  // 124: replkv.v1.Cluster.Promote:output_type -> replkv.v1.Membership
-	63,  // 125: replkv.v1.Cluster.Remove:output_type -> replkv.v1.Membership
-	70,  // 126: replkv.v1.Cluster.TransferLeadership:output_type -> replkv.v1.TransferLeadershipResponse
-	46,  // 127: replkv.v1.Cluster.Compact:output_type -> replkv.v1.CompactResponse
-	72,  // 128: replkv.v1.Cluster.Backup:output_type -> replkv.v1.BackupResponse
-	87,  // 129: replkv.v1.Cluster.Upgrade:output_type -> replkv.v1.UpgradeResponse
-	81,  // 130: replkv.v1.Cluster.Scrub:output_type -> replkv.v1.ScrubResponse
-	83,  // 131: replkv.v1.Cluster.AcceptData:output_type -> replkv.v1.AcceptDataResponse
-	74,  // 132: replkv.v1.TextKV.Set:output_type -> replkv.v1.TextSetResponse
-	76,  // 133: replkv.v1.TextKV.Get:output_type -> replkv.v1.TextGetResponse
-	78,  // 134: replkv.v1.TextKV.Delete:output_type -> replkv.v1.TextDeleteResponse
-	101, // [101:135] is the sub-list for method output_type
-	67,  // [67:101] is the sub-list for method input_type
-	67,  // [67:67] is the sub-list for extension type_name
-	67,  // [67:67] is the sub-list for extension extendee
-	0,   // [0:67] is the sub-list for field type_name
+	7,   // 2: replkv.v1.GetManyRequest.read:type_name -> replkv.v1.ReadOptions
+	13,  // 3: replkv.v1.GetManyResponse.results:type_name -> replkv.v1.GetManyResult
+	5,   // 4: replkv.v1.GetManyResult.item:type_name -> replkv.v1.Item
+	8,   // 5: replkv.v1.SetRequest.condition:type_name -> replkv.v1.Condition
+	5,   // 6: replkv.v1.SetResponse.prev:type_name -> replkv.v1.Item
+	8,   // 7: replkv.v1.DeleteRequest.condition:type_name -> replkv.v1.Condition
+	6,   // 8: replkv.v1.DeleteRangeRequest.range:type_name -> replkv.v1.Range
+	5,   // 9: replkv.v1.DeleteResponse.prev:type_name -> replkv.v1.Item
+	22,  // 10: replkv.v1.TxnRequest.if:type_name -> replkv.v1.Compare
+	23,  // 11: replkv.v1.TxnRequest.then:type_name -> replkv.v1.Operation
+	23,  // 12: replkv.v1.TxnRequest.otherwise:type_name -> replkv.v1.Operation
+	6,   // 13: replkv.v1.Compare.range:type_name -> replkv.v1.Range
+	2,   // 14: replkv.v1.Compare.target:type_name -> replkv.v1.Compare.Target
+	3,   // 15: replkv.v1.Compare.is:type_name -> replkv.v1.Compare.Relation
+	24,  // 16: replkv.v1.Operation.put:type_name -> replkv.v1.PutOperation
+	26,  // 17: replkv.v1.Operation.get:type_name -> replkv.v1.GetOperation
+	27,  // 18: replkv.v1.Operation.delete:type_name -> replkv.v1.DeleteOperation
+	21,  // 19: replkv.v1.Operation.txn:type_name -> replkv.v1.TxnRequest
+	25,  // 20: replkv.v1.Operation.add:type_name -> replkv.v1.AddOperation
+	6,   // 21: replkv.v1.GetOperation.range:type_name -> replkv.v1.Range
+	6,   // 22: replkv.v1.DeleteOperation.range:type_name -> replkv.v1.Range
+	29,  // 23: replkv.v1.TxnResponse.results:type_name -> replkv.v1.OperationResult
+	5,   // 24: replkv.v1.OperationResult.items:type_name -> replkv.v1.Item
+	28,  // 25: replkv.v1.OperationResult.txn:type_name -> replkv.v1.TxnResponse
+	6,   // 26: replkv.v1.ScanRequest.range:type_name -> replkv.v1.Range
+	7,   // 27: replkv.v1.ScanRequest.read:type_name -> replkv.v1.ReadOptions
+	5,   // 28: replkv.v1.ScanResponse.items:type_name -> replkv.v1.Item
+	6,   // 29: replkv.v1.WatchRequest.range:type_name -> replkv.v1.Range
+	34,  // 30: replkv.v1.WatchResponse.events:type_name -> replkv.v1.Event
+	4,   // 31: replkv.v1.Event.kind:type_name -> replkv.v1.Event.Kind
+	5,   // 32: replkv.v1.Event.item:type_name -> replkv.v1.Item
+	5,   // 33: replkv.v1.Event.prev:type_name -> replkv.v1.Item
+	38,  // 34: replkv.v1.WriteRequest.operations:type_name -> replkv.v1.WriteOperation
+	14,  // 35: replkv.v1.WriteOperation.set:type_name -> replkv.v1.SetRequest
+	18,  // 36: replkv.v1.WriteOperation.delete:type_name -> replkv.v1.DeleteRequest
+	19,  // 37: replkv.v1.WriteOperation.delete_range:type_name -> replkv.v1.DeleteRangeRequest
+	21,  // 38: replkv.v1.WriteOperation.txn:type_name -> replkv.v1.TxnRequest
+	16,  // 39: replkv.v1.WriteOperation.add:type_name -> replkv.v1.AddRequest
+	47,  // 40: replkv.v1.WriteOperation.grant:type_name -> replkv.v1.GrantRequest
+	49,  // 41: replkv.v1.WriteOperation.recreate:type_name -> replkv.v1.RecreateRequest
+	50,  // 42: replkv.v1.WriteOperation.revoke:type_name -> replkv.v1.RevokeRequest
+	45,  // 43: replkv.v1.WriteOperation.compact:type_name -> replkv.v1.CompactRequest
+	40,  // 44: replkv.v1.WriteResponse.results:type_name -> replkv.v1.WriteResult
+	5,   // 45: replkv.v1.WriteResult.prev:type_name -> replkv.v1.Item
+	28,  // 46: replkv.v1.WriteResult.txn:type_name -> replkv.v1.TxnResponse
+	6,   // 47: replkv.v1.CountRequest.range:type_name -> replkv.v1.Range
+	7,   // 48: replkv.v1.CountRequest.read:type_name -> replkv.v1.ReadOptions
+	7,   // 49: replkv.v1.RevisionRequest.read:type_name -> replkv.v1.ReadOptions
+	0,   // 50: replkv.v1.LeaseInfo.kind:type_name -> replkv.v1.LeaseKind
+	55,  // 51: replkv.v1.LeasesResponse.leases:type_name -> replkv.v1.LeaseInfo
+	60,  // 52: replkv.v1.StatusResponse.members:type_name -> replkv.v1.Member
+	88,  // 53: replkv.v1.StatusResponse.last_contact:type_name -> google.protobuf.Timestamp
+	62,  // 54: replkv.v1.StatusResponse.last_election:type_name -> replkv.v1.Election
+	88,  // 55: replkv.v1.StatusResponse.certificate_expires:type_name -> google.protobuf.Timestamp
+	85,  // 56: replkv.v1.StatusResponse.upkeep:type_name -> replkv.v1.Upkeep
+	84,  // 57: replkv.v1.StatusResponse.archive:type_name -> replkv.v1.ArchiveStatus
+	61,  // 58: replkv.v1.Member.peer:type_name -> replkv.v1.PeerState
+	88,  // 59: replkv.v1.PeerState.last_contact:type_name -> google.protobuf.Timestamp
+	88,  // 60: replkv.v1.Election.at:type_name -> google.protobuf.Timestamp
+	60,  // 61: replkv.v1.Membership.members:type_name -> replkv.v1.Member
+	7,   // 62: replkv.v1.BackupRequest.read:type_name -> replkv.v1.ReadOptions
+	1,   // 63: replkv.v1.ErrorDetail.outcome:type_name -> replkv.v1.Outcome
+	88,  // 64: replkv.v1.ArchiveStatus.base_time:type_name -> google.protobuf.Timestamp
+	88,  // 65: replkv.v1.Upkeep.scrub_passed:type_name -> google.protobuf.Timestamp
+	88,  // 66: replkv.v1.Upkeep.agreed:type_name -> google.protobuf.Timestamp
+	88,  // 67: replkv.v1.Upkeep.data_agreed:type_name -> google.protobuf.Timestamp
+	9,   // 68: replkv.v1.KV.Get:input_type -> replkv.v1.GetRequest
+	11,  // 69: replkv.v1.KV.GetMany:input_type -> replkv.v1.GetManyRequest
+	14,  // 70: replkv.v1.KV.Set:input_type -> replkv.v1.SetRequest
+	16,  // 71: replkv.v1.KV.Add:input_type -> replkv.v1.AddRequest
+	18,  // 72: replkv.v1.KV.Delete:input_type -> replkv.v1.DeleteRequest
+	19,  // 73: replkv.v1.KV.DeleteRange:input_type -> replkv.v1.DeleteRangeRequest
+	21,  // 74: replkv.v1.KV.Txn:input_type -> replkv.v1.TxnRequest
+	30,  // 75: replkv.v1.KV.Scan:input_type -> replkv.v1.ScanRequest
+	32,  // 76: replkv.v1.KV.Watch:input_type -> replkv.v1.WatchRequest
+	41,  // 77: replkv.v1.KV.Count:input_type -> replkv.v1.CountRequest
+	43,  // 78: replkv.v1.KV.Revision:input_type -> replkv.v1.RevisionRequest
+	35,  // 79: replkv.v1.KV.OpenSession:input_type -> replkv.v1.OpenSessionRequest
+	37,  // 80: replkv.v1.KV.Write:input_type -> replkv.v1.WriteRequest
+	45,  // 81: replkv.v1.KV.Compact:input_type -> replkv.v1.CompactRequest
+	47,  // 82: replkv.v1.Lease.Grant:input_type -> replkv.v1.GrantRequest
+	50,  // 83: replkv.v1.Lease.Revoke:input_type -> replkv.v1.RevokeRequest
+	52,  // 84: replkv.v1.Lease.KeepAlive:input_type -> replkv.v1.KeepAliveRequest
+	54,  // 85: replkv.v1.Lease.TimeToLive:input_type -> replkv.v1.TimeToLiveRequest
+	56,  // 86: replkv.v1.Lease.Leases:input_type -> replkv.v1.LeasesRequest
+	58,  // 87: replkv.v1.Cluster.Status:input_type -> replkv.v1.StatusRequest
+	64,  // 88: replkv.v1.Cluster.Members:input_type -> replkv.v1.MembersRequest
+	65,  // 89: replkv.v1.Cluster.AddVoter:input_type -> replkv.v1.AddVoterRequest
+	66,  // 90: replkv.v1.Cluster.AddNonvoter:input_type -> replkv.v1.AddNonvoterRequest
+	67,  // 91: replkv.v1.Cluster.Promote:input_type -> replkv.v1.PromoteRequest
+	68,  // 92: replkv.v1.Cluster.Remove:input_type -> replkv.v1.RemoveRequest
+	69,  // 93: replkv.v1.Cluster.TransferLeadership:input_type -> replkv.v1.TransferLeadershipRequest
+	45,  // 94: replkv.v1.Cluster.Compact:input_type -> replkv.v1.CompactRequest
+	71,  // 95: replkv.v1.Cluster.Backup:input_type -> replkv.v1.BackupRequest
+	86,  // 96: replkv.v1.Cluster.Upgrade:input_type -> replkv.v1.UpgradeRequest
+	80,  // 97: replkv.v1.Cluster.Scrub:input_type -> replkv.v1.ScrubRequest
+	82,  // 98: replkv.v1.Cluster.AcceptData:input_type -> replkv.v1.AcceptDataRequest
+	73,  // 99: replkv.v1.TextKV.Set:input_type -> replkv.v1.TextSetRequest
+	75,  // 100: replkv.v1.TextKV.Get:input_type -> replkv.v1.TextGetRequest
+	77,  // 101: replkv.v1.TextKV.Delete:input_type -> replkv.v1.TextDeleteRequest
+	10,  // 102: replkv.v1.KV.Get:output_type -> replkv.v1.GetResponse
+	12,  // 103: replkv.v1.KV.GetMany:output_type -> replkv.v1.GetManyResponse
+	15,  // 104: replkv.v1.KV.Set:output_type -> replkv.v1.SetResponse
+	17,  // 105: replkv.v1.KV.Add:output_type -> replkv.v1.AddResponse
+	20,  // 106: replkv.v1.KV.Delete:output_type -> replkv.v1.DeleteResponse
+	20,  // 107: replkv.v1.KV.DeleteRange:output_type -> replkv.v1.DeleteResponse
+	28,  // 108: replkv.v1.KV.Txn:output_type -> replkv.v1.TxnResponse
+	31,  // 109: replkv.v1.KV.Scan:output_type -> replkv.v1.ScanResponse
+	33,  // 110: replkv.v1.KV.Watch:output_type -> replkv.v1.WatchResponse
+	42,  // 111: replkv.v1.KV.Count:output_type -> replkv.v1.CountResponse
+	44,  // 112: replkv.v1.KV.Revision:output_type -> replkv.v1.RevisionResponse
+	36,  // 113: replkv.v1.KV.OpenSession:output_type -> replkv.v1.OpenSessionResponse
+	39,  // 114: replkv.v1.KV.Write:output_type -> replkv.v1.WriteResponse
+	46,  // 115: replkv.v1.KV.Compact:output_type -> replkv.v1.CompactResponse
+	48,  // 116: replkv.v1.Lease.Grant:output_type -> replkv.v1.GrantResponse
+	51,  // 117: replkv.v1.Lease.Revoke:output_type -> replkv.v1.RevokeResponse
+	53,  // 118: replkv.v1.Lease.KeepAlive:output_type -> replkv.v1.KeepAliveResponse
+	55,  // 119: replkv.v1.Lease.TimeToLive:output_type -> replkv.v1.LeaseInfo
+	57,  // 120: replkv.v1.Lease.Leases:output_type -> replkv.v1.LeasesResponse
+	59,  // 121: replkv.v1.Cluster.Status:output_type -> replkv.v1.StatusResponse
+	63,  // 122: replkv.v1.Cluster.Members:output_type -> replkv.v1.Membership
+	63,  // 123: replkv.v1.Cluster.AddVoter:output_type -> replkv.v1.Membership
+	63,  // 124: replkv.v1.Cluster.AddNonvoter:output_type -> replkv.v1.Membership
+	63,  // 125: replkv.v1.Cluster.Promote:output_type -> replkv.v1.Membership
+	63,  // 126: replkv.v1.Cluster.Remove:output_type -> replkv.v1.Membership
+	70,  // 127: replkv.v1.Cluster.TransferLeadership:output_type -> replkv.v1.TransferLeadershipResponse
+	46,  // 128: replkv.v1.Cluster.Compact:output_type -> replkv.v1.CompactResponse
+	72,  // 129: replkv.v1.Cluster.Backup:output_type -> replkv.v1.BackupResponse
+	87,  // 130: replkv.v1.Cluster.Upgrade:output_type -> replkv.v1.UpgradeResponse
+	81,  // 131: replkv.v1.Cluster.Scrub:output_type -> replkv.v1.ScrubResponse
+	83,  // 132: replkv.v1.Cluster.AcceptData:output_type -> replkv.v1.AcceptDataResponse
+	74,  // 133: replkv.v1.TextKV.Set:output_type -> replkv.v1.TextSetResponse
+	76,  // 134: replkv.v1.TextKV.Get:output_type -> replkv.v1.TextGetResponse
+	78,  // 135: replkv.v1.TextKV.Delete:output_type -> replkv.v1.TextDeleteResponse
+	102, // [102:136] is the sub-list for method output_type
+	68,  // [68:102] is the sub-list for method input_type
+	68,  // [68:68] is the sub-list for extension type_name
+	68,  // [68:68] is the sub-list for extension extendee
+	0,   // [0:68] is the sub-list for field type_name
 }
 
 func init() { file_api_replkv_v1_replkv_proto_init() }

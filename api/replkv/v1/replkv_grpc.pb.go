@@ -64,8 +64,8 @@ const (
 // A retry can then apply the write twice, unless the write has a Condition or uses Write.
 type KVClient interface {
 	Get(ctx context.Context, in *GetRequest, opts ...grpc.CallOption) (*GetResponse, error)
-	// GetMany reads several keys. Each read is linearizable, but they need not all
-	// use the same revision.
+	// GetMany reads several keys. Without read options, each read is linearizable,
+	// but they need not all use the same revision.
 	GetMany(ctx context.Context, in *GetManyRequest, opts ...grpc.CallOption) (*GetManyResponse, error)
 	Set(ctx context.Context, in *SetRequest, opts ...grpc.CallOption) (*SetResponse, error)
 	// Add adds to the number in a key. It needs format 2. It fails with NOT_INTEGER if
@@ -284,8 +284,8 @@ func (c *kVClient) Compact(ctx context.Context, in *CompactRequest, opts ...grpc
 // A retry can then apply the write twice, unless the write has a Condition or uses Write.
 type KVServer interface {
 	Get(context.Context, *GetRequest) (*GetResponse, error)
-	// GetMany reads several keys. Each read is linearizable, but they need not all
-	// use the same revision.
+	// GetMany reads several keys. Without read options, each read is linearizable,
+	// but they need not all use the same revision.
 	GetMany(context.Context, *GetManyRequest) (*GetManyResponse, error)
 	Set(context.Context, *SetRequest) (*SetResponse, error)
 	// Add adds to the number in a key. It needs format 2. It fails with NOT_INTEGER if

@@ -68,14 +68,14 @@ func (a *authorized) Get(ctx context.Context, key string, opts ...kv.GetOption) 
 
 // ReadMany refuses individual keys rather than the whole call, because package client combines Gets
 // from many callers.
-func (a *authorized) ReadMany(ctx context.Context, keys []string, fn func(kv.Item, error) bool) error {
+func (a *authorized) ReadMany(ctx context.Context, keys []string, fn func(kv.Item, error) bool, opts ...kv.ReadOption) error {
 	ranges := make([]kv.Range, len(keys))
 	for i, k := range keys {
 		ranges[i] = kv.Key(k)
 	}
 	why := a.ask(ctx, kv.Access{Kind: kv.AccessRead, Op: "GetMany", Ranges: ranges})
 	if why == nil {
-		return a.b.ReadMany(ctx, keys, fn)
+		return a.b.ReadMany(ctx, keys, fn, opts...)
 	}
 	refusals, permitted := make([]error, len(keys)), []string(nil)
 	for i, k := range keys {
@@ -101,7 +101,7 @@ func (a *authorized) ReadMany(ctx context.Context, keys []string, fn func(kv.Ite
 	return a.b.ReadMany(ctx, permitted, func(item kv.Item, err error) bool {
 		i++
 		return fn(item, err) && refuse()
-	})
+	}, opts...)
 }
 
 // mayTxn asks for access to everything that any branch of the transaction might read or write.

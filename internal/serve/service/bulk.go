@@ -48,9 +48,9 @@ func (b bulk) Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) iter.
 	}
 }
 
-func (b bulk) ReadMany(ctx context.Context, keys []string, fn func(kv.Item, error) bool) error {
+func (b bulk) ReadMany(ctx context.Context, keys []string, fn func(kv.Item, error) bool, opts ...kv.ReadOption) error {
 	b.readMany(ctx, "GetMany", len(keys))
-	return b.Backend.ReadMany(ctx, keys, fn)
+	return b.Backend.ReadMany(ctx, keys, fn, opts...)
 }
 
 func (b bulk) readMany(ctx context.Context, op string, n int) {

@@ -23,13 +23,17 @@ func (s *kvServer) GetMany(ctx context.Context, req *replkvv1.GetManyRequest) (*
 	if n := len(req.GetKeys()); n == 0 || n > maxGetKeys {
 		return nil, notDone("GetMany", invalid("the request has %d keys, but must have between 1 and %d", n, maxGetKeys))
 	}
+	opts, err := readOptions(req.GetRead())
+	if err != nil {
+		return nil, notDone("GetMany", err)
+	}
 	keys := make([]string, len(req.GetKeys()))
 	for i, k := range req.GetKeys() {
 		keys[i] = string(k)
 	}
-	out := &replkvv1.GetManyResponse{Results: make([]*replkvv1.GetManyResult, 0, len(keys))}
+	out := &replkvv1.GetManyResponse{Results: make([]*replkvv1.GetManyResult, 0, len(keys)), ReadApplied: req.GetRead() != nil}
 	size := 0
-	err := s.b.ReadMany(ctx, keys, func(item kv.Item, err error) bool {
+	err = s.b.ReadMany(ctx, keys, func(item kv.Item, err error) bool {
 		r := getResult(&item, err)
 		n := proto.Size(r) + 8 // 8 bytes for framing
 		if size += n; ctx.Err() != nil || size > getManyBytes && len(out.Results) > 0 {
@@ -37,7 +41,7 @@ func (s *kvServer) GetMany(ctx context.Context, req *replkvv1.GetManyRequest) (*
 		}
 		out.Results = append(out.Results, r)
 		return true
-	})
+	}, opts...)
 	if err == nil {
 		err = ctx.Err()
 	}

@@ -57,7 +57,7 @@ func (s *kvServer) Revision(ctx context.Context, req *replkvv1.RevisionRequest) 
 	if err != nil {
 		return nil, notDone("Revision", err)
 	}
-	return &replkvv1.RevisionResponse{Revision: int64(rev)}, nil
+	return &replkvv1.RevisionResponse{Revision: int64(rev), GetManyHasRead: true}, nil
 }
 
 func itemsToProto(items []kv.Item) (out []*replkvv1.Item) {

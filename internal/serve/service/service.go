@@ -48,9 +48,9 @@ type Backend interface {
 	Backup(ctx context.Context, w io.Writer, opts ...kv.ReadOption) error
 	// Status returns the member's status. The caller may modify the result.
 	Status(ctx context.Context) (*replkvv1.StatusResponse, error)
-	// ReadMany performs linearizable reads of the given keys. It calls fn with each result, in the
-	// order of the keys, until fn returns false.
-	ReadMany(ctx context.Context, keys []string, fn func(kv.Item, error) bool) error
+	// ReadMany reads the given keys like Get. It calls fn with each result, in the order of the keys,
+	// until fn returns false.
+	ReadMany(ctx context.Context, keys []string, fn func(kv.Item, error) bool, opts ...kv.ReadOption) error
 	// OpenSession opens a new session.
 	OpenSession(ctx context.Context) (session.RemoteID, error)
 	// Write executes a batch exactly once, even if it is called again with the same batch, and returns

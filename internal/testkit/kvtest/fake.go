@@ -427,14 +427,18 @@ func (f *Fake) Status(ctx context.Context) (*replkvv1.StatusResponse, error) {
 }
 
 // ReadMany implements service.Backend. Each key counts as a Get.
-func (f *Fake) ReadMany(ctx context.Context, keys []string, fn func(kv.Item, error) bool) error {
+func (f *Fake) ReadMany(ctx context.Context, keys []string, fn func(kv.Item, error) bool, opts ...kv.ReadOption) error {
 	err := f.begin(ctx, "GetMany")
 	f.mu.Unlock()
 	if err != nil {
 		return err
 	}
+	var get []kv.GetOption
+	for _, opt := range opts {
+		get = append(get, opt)
+	}
 	for _, key := range keys {
-		if item, err := f.Get(context.WithValue(ctx, inBatch{}, true), key); !fn(item, err) {
+		if item, err := f.Get(context.WithValue(ctx, inBatch{}, true), key, get...); !fn(item, err) {
 			break
 		}
 	}
