@@ -104,7 +104,7 @@ func TestCurrentPeriod(t *testing.T) {
 		if !begin.Equal(at(c.ago)) || calls > 3*maxMissed {
 			t.Errorf("%s: %v after %d calls", c.name, begin, calls)
 		}
-		if id := periodicID(begin); !begin.IsZero() && (len(id) != len(newID()) || !periodOf(id).Equal(begin)) {
+		if id := periodicID(begin); !begin.IsZero() && (len(id) != len(newID(0)) || !periodOf(id).Equal(begin)) {
 			t.Errorf("%s: the ID %s has the period %v", c.name, id, periodOf(id))
 		}
 	}

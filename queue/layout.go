@@ -24,6 +24,7 @@ const (
 	seenKeys    = "seen/"                  // + the key of Dedup; holds the ID, and has a TTL
 	everyKeys   = "every/"                 // + the name that Repeat was given; holds when the latest period began
 	latestKeys  = "latest/"                // + the same name; holds the ID of the latest job
+	movedKeys   = "moved/"                 // + ID; a hint with a TTL, which holds the key that Reschedule gave the job
 )
 
 func (q Queue[T]) keys() kv.KV { return kv.Sub(q.Store, q.Prefix) }
@@ -37,6 +38,8 @@ const stampLayout = "20060102T150405.000000000"
 
 func stamp(t time.Time) string { return t.UTC().Format(stampLayout) }
 
+// waitingKey returns the key for a job that begins to wait at this moment. A job from Enqueue gets
+// firstKey instead.
 func waitingKey(id string, delay time.Duration) string {
 	if delay <= 0 {
 		return readyKeys + stamp(time.Now()) + "/" + id
@@ -80,6 +83,9 @@ type position struct {
 	due    time.Time // if it is waiting
 	worker string    // if it is running
 }
+
+// idIn returns the ID in a moving key. It works for a key that cannot be parsed, too.
+func idIn(key string) string { return key[strings.LastIndex(key, "/")+1:] }
 
 func (q Queue[T]) parse(item kv.Item) (p position, err error) {
 	parts := strings.Split(item.Key, "/")

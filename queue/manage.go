@@ -3,8 +3,7 @@ package queue
 import (
 	"context"
 	"errors"
-	"iter"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/replkv/replkv/internal/base/keywalk"
@@ -12,102 +11,56 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file lists jobs, and changes those that do not run.
+// This file changes the jobs that do not run.
 
-// State is what a job is waiting for. Counts describes the states.
-type State string
-
-// These are the states of a job.
-const (
-	Ready   State = "ready"
-	Delayed State = "delayed"
-	Running State = "running"
-	Dead    State = "dead"
-)
-
-// ranges returns the keys of the jobs in a state.
-func (q Queue[T]) ranges(s State) ([]kv.Range, error) {
-	over, pending := delays()
-	all := map[State][]kv.Range{Ready: {over, kv.Prefix(readyKeys)}, Delayed: {pending}, Running: {kv.Prefix(runningKeys)}, Dead: {kv.Prefix(deadKeys)}}
-	if all[s] == nil {
-		return nil, invalid("%q is not a state of a job", s)
-	}
-	return all[s], q.validate()
-}
-
-// Info describes a job.
-type Info[T any] struct {
-	ID        string
-	Value     T
-	Due       time.Time // when it may run; zero if it is running or dead
-	Attempts  int       // includes the one that is running
-	LastError string    // the first 2 KiB of the error of the latest attempt that has failed
-	Err       error     // set if Value could not be decoded
-}
-
-// Jobs yields the jobs in a state, at one revision. Delayed ones are in the order in which they become due. The loop may
-// change the queue. If an error occurs, it is yielded in the last pair.
-func (q Queue[T]) Jobs(ctx context.Context, s State) iter.Seq2[Info[T], error] {
-	return func(yield func(Info[T], error) bool) {
-		ranges, err := q.ranges(s)
-		var rev kv.Revision
-		if err == nil {
-			rev, err = q.Store.Revision(ctx)
-		}
-		if err != nil {
-			yield(Info[T]{}, err)
-			return
-		}
-		for _, r := range ranges {
-			for item, err := range q.keys().Scan(ctx, r, kv.AtLeast(rev), kv.AtRevision(rev)) {
-				var job Info[T]
-				if err == nil {
-					job, err = q.info(ctx, item, rev)
-				}
-				if !yield(job, err) || err != nil {
-					return
-				}
-			}
-		}
-	}
-}
-
-func (q Queue[T]) info(ctx context.Context, item kv.Item, rev kv.Revision) (Info[T], error) {
-	p, err := q.parse(item)
-	if err != nil {
-		return Info[T]{}, err
-	}
-	raw, err := q.keys().Get(ctx, valueKeys+p.id, kv.AtLeast(rev), kv.AtRevision(rev))
-	if err != nil && !errors.Is(err, kv.ErrNotFound) {
-		return Info[T]{}, err
-	}
-	e, err := q.values().Decode(raw, err)
-	return Info[T]{p.id, e.Value, p.due, p.Attempts, p.Error, err}, nil
-}
-
-// Cancel deletes a job that is ready or delayed. It returns kv.ErrNotFound if no such job has this ID, for example because it
-// has begun to run. To find the job, it reads a key for each of those that wait.
+// Cancel deletes a job that is ready or delayed. It returns kv.ErrNotFound if no such job has this
+// ID, for example because it has begun to run. It finds the job as [Queue.Job] does.
 func (q Queue[T]) Cancel(ctx context.Context, id string) error {
-	return q.changeWaiting(ctx, id, func(p position) kv.Txn { return p.leave(kv.DeleteOp(kv.Key(valueKeys + id))) })
-}
-
-// Reschedule makes a job that is ready or delayed run after a delay from now. Its errors and its cost are those of Cancel.
-func (q Queue[T]) Reschedule(ctx context.Context, id string, delay time.Duration) error {
-	return q.changeWaiting(ctx, id, func(p position) kv.Txn {
-		if key := waitingKey(id, delay); key != p.key {
-			return p.leave(p.setOp(key))
+	return q.changeWaiting(ctx, id, func(job found) []kv.Txn {
+		cancel := job.leave(kv.DeleteOp(kv.Key(valueKeys + id)))
+		if !job.hinted {
+			return []kv.Txn{cancel}
 		}
-		return kv.Txn{}
+		return []kv.Txn{with(cancel, deleteHint(id)), cancel}
 	})
 }
 
-func (q Queue[T]) changeWaiting(ctx context.Context, id string, change func(position) kv.Txn) error {
+// Reschedule makes a job that is ready or delayed run after a delay from now. Its errors and its
+// cost are those of Cancel.
+//
+// It also writes a small key with a TTL, with which the job can still be found by its ID. That key
+// expires an hour after the job is due. Reschedule works without it, for example on a full store.
+func (q Queue[T]) Reschedule(ctx context.Context, id string, delay time.Duration) error {
+	return q.changeWaiting(ctx, id, func(job found) []kv.Txn {
+		key := waitingKey(id, delay)
+		if key == job.key {
+			return []kv.Txn{{}}
+		}
+		move := job.leave(job.setOp(key))
+		var choices []kv.Txn
+		for _, ttl := range hintTTLs(delay) {
+			choices = append(choices, with(move, setHint(id, key, ttl)))
+		}
+		return append(choices, move)
+	})
+}
+
+// with returns a copy of txn that has one more step.
+func with(txn kv.Txn, op kv.Op) kv.Txn {
+	txn.Then = append(slices.Clone(txn.Then), op)
+	return txn
+}
+
+// changeWaiting commits one of the transactions that change returns; see commitFirst. It begins
+// again if the job has moved meanwhile.
+func (q Queue[T]) changeWaiting(ctx context.Context, id string, change func(found) []kv.Txn) error {
 	for {
-		p, err := q.findWaiting(ctx, id)
+		job, err := q.find(ctx, id, onlyWaiting)
 		if err != nil {
 			return err
 		}
-		if res, err := q.keys().Txn(ctx, change(p)); kv.OutcomeOf(err) != kv.OutcomeDone {
+		job.Claimed = false
+		if res, err := q.commitFirst(ctx, change(job)...); kv.OutcomeOf(err) != kv.OutcomeDone {
 			return err
 		} else if res.Succeeded {
 			return nil
@@ -115,31 +68,17 @@ func (q Queue[T]) changeWaiting(ctx context.Context, id string, change func(posi
 	}
 }
 
-func (q Queue[T]) findWaiting(ctx context.Context, id string) (position, error) {
-	if err := q.validate(); err != nil {
-		return position{}, err
-	}
-	// Unlike a Get, a Txn is fresh even through a wrapper of the store that adds Local or MaxStaleness.
-	now, err := q.keys().Txn(ctx, kv.Txn{If: []kv.Compare{kv.Exists(valueKeys + id)}})
-	if err != nil {
-		return position{}, err
-	}
-	if !now.Succeeded { // saves the search for a job that has finished
-		return position{}, notDone(kv.ErrNotFound)
-	}
-	for item, err := range q.keys().Scan(ctx, kv.Prefix(waitingKeys), kv.AtLeast(now.Revision)) {
-		if err != nil {
-			return position{}, err
-		}
-		if item.Key[strings.LastIndex(item.Key, "/")+1:] != id {
-			continue
-		}
-		if p, err := q.parse(item); err != nil || !p.Claimed || time.Until(p.due) <= 0 {
-			p.Claimed = false
-			return p, err
+// commitFirst runs the first of the transactions that the store does not refuse. They differ only
+// in their hints, which must never be the reason why a call fails.
+func (q Queue[T]) commitFirst(ctx context.Context, choices ...kv.Txn) (res kv.TxnResult, err error) {
+	for _, txn := range choices {
+		res, err = q.keys().Txn(ctx, txn)
+		unavailable := errors.Is(err, kv.ErrNoLeader) || errors.Is(err, context.DeadlineExceeded)
+		if kv.OutcomeOf(err) != kv.OutcomeNotDone || unavailable || ctx.Err() != nil {
+			break
 		}
 	}
-	return position{}, notDone(kv.ErrNotFound)
+	return res, err
 }
 
 // Purge deletes the jobs that are in a state when it begins, and returns how many. It does so in several steps, and leaves jobs
@@ -170,14 +109,20 @@ func (q Queue[T]) Purge(ctx context.Context, s State) (purged int64, err error) 
 
 // purgeSome deletes those of the jobs that have not moved since began.
 func (q Queue[T]) purgeSome(ctx context.Context, jobs []kv.Item, began kv.Revision) (purged int64, err error) {
-	var txn kv.Txn
+	var plain, withHints kv.Txn
 	for _, item := range jobs {
-		if item.ModRevision <= began {
-			id := item.Key[strings.LastIndex(item.Key, "/")+1:] // it works for a key that cannot be parsed, too
-			txn.Then = append(txn.Then, kv.TxnOp(position{key: item.Key, rev: item.ModRevision}.leave(kv.DeleteOp(kv.Key(valueKeys+id)))))
+		if item.ModRevision > began {
+			continue
 		}
+		id := idIn(item.Key)
+		purge := position{key: item.Key, rev: item.ModRevision}.leave(kv.DeleteOp(kv.Key(valueKeys + id)))
+		plain.Then = append(plain.Then, kv.TxnOp(purge))
+		if item.Key != firstKey(id) {
+			purge = with(purge, deleteHint(id))
+		}
+		withHints.Then = append(withHints.Then, kv.TxnOp(purge))
 	}
-	res, err := q.keys().Txn(ctx, txn)
+	res, err := q.commitFirst(ctx, withHints, plain)
 	for _, job := range res.Results {
 		if job.Txn != nil && job.Txn.Succeeded {
 			purged++

@@ -84,7 +84,7 @@ func optionsOf(opts []Option) (o options) {
 	return o
 }
 
-// Delay makes a job wait for d before it runs.
+// Delay makes a job wait for d before it runs. The time is rounded up to a whole millisecond.
 func Delay(d time.Duration) Option { return func(o *options) { o.delay = d } }
 
 // Dedup adds the job only if no job with the same key was added during the last window, whether or not
@@ -103,8 +103,8 @@ func (q Queue[T]) Enqueue(ctx context.Context, value T, opts ...Option) (id stri
 			return err
 		})
 	} else {
-		id = newID()
-		err = q.addUnread(ctx, id, value, o.delay)
+		id = newID(o.delay)
+		err = q.addUnread(ctx, id, value)
 	}
 	if err != nil {
 		return "", err
@@ -113,7 +113,7 @@ func (q Queue[T]) Enqueue(ctx context.Context, value T, opts ...Option) (id stri
 }
 
 // addUnread adds a job without the round trip in which an Update catches up with the cluster.
-func (q Queue[T]) addUnread(ctx context.Context, id string, value T, delay time.Duration) error {
+func (q Queue[T]) addUnread(ctx context.Context, id string, value T) error {
 	if err := q.validate(); err != nil {
 		return err
 	}
@@ -121,7 +121,7 @@ func (q Queue[T]) addUnread(ctx context.Context, id string, value T, delay time.
 	if err != nil {
 		return err
 	}
-	res, err := q.Store.Txn(ctx, kv.Txn{Then: []kv.Op{set, kv.SetOp(q.Prefix+waitingKey(id, delay), nil)}})
+	res, err := q.Store.Txn(ctx, kv.Txn{Then: []kv.Op{set, kv.SetOp(q.Prefix+firstKey(id), nil)}})
 	if errors.Is(err, kv.ErrResultDropped) && res.Revision > 0 {
 		return nil
 	}
@@ -131,7 +131,7 @@ func (q Queue[T]) addUnread(ctx context.Context, id string, value T, delay time.
 // EnqueueIn adds a job when tx commits. tx must belong to an Update of a store that contains the queue; see kv.Tx.For. Each run of the
 // Update's function gets another ID.
 func (q Queue[T]) EnqueueIn(tx *kv.Tx, value T, opts ...Option) (id string, err error) {
-	return q.add(tx, newID(), value, opts...)
+	return q.add(tx, newID(optionsOf(opts).delay), value, opts...)
 }
 
 func (q Queue[T]) add(tx *kv.Tx, id string, value T, opts ...Option) (string, error) {
@@ -150,7 +150,7 @@ func (q Queue[T]) add(tx *kv.Tx, id string, value T, opts ...Option) (string, er
 	}
 	err := q.values().In(tx).Set(id, value)
 	if err == nil {
-		err = own.Set(waitingKey(id, o.delay), nil)
+		err = own.Set(cmp.Or(firstKey(id), waitingKey(id, o.delay)), nil)
 	}
 	if err == nil && o.dedup {
 		err = own.Set(seenKeys+o.key, []byte(id), kv.TTL(o.window))

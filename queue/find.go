@@ -1,0 +1,201 @@
+package queue
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/replkv/replkv/kv"
+)
+
+// This file finds a job by its ID. Workers of all releases move jobs without leaving a trace, so a
+// lookup tries the likely places, and searches the waiting jobs only if the job is in none of them.
+// The ID and the hint merely suggest keys, so a wrong one costs time, and never gives a wrong answer.
+
+// Job returns the state of a job, and describes it. It returns kv.ErrNotFound if no job has this ID.
+// That is so once the job has finished, or has been canceled or discarded.
+//
+// Job reads a few keys, however many jobs wait. If the job has left its place in the queue, Job also
+// reads a key for each running job. It searches the waiting jobs only for one that waits again after
+// an attempt, that is periodic, or that a release before v0.7.0 has added or rescheduled.
+func (q Queue[T]) Job(ctx context.Context, id string) (State, Info[T], error) {
+	job, err := q.find(ctx, id, anyState)
+	if err != nil {
+		return "", Info[T]{}, err
+	}
+	info, err := q.info(ctx, job.position, job.readAt)
+	if errors.Is(err, kv.ErrCompacted) {
+		return q.Job(ctx, id)
+	} else if err != nil {
+		return "", Info[T]{}, err
+	}
+	if job.state == Running {
+		info.Due = time.Time{}
+	}
+	return job.state, info, nil
+}
+
+// found is the result of a lookup.
+type found struct {
+	position
+	state  State
+	readAt kv.Revision
+	hinted bool // the job has a hint, which may be out of date
+}
+
+// scope says which jobs a lookup returns.
+type scope int
+
+const (
+	anyState scope = iota
+	onlyWaiting
+)
+
+// maxLookups limits how often a lookup begins again because its revision has been compacted.
+const maxLookups = 3
+
+// find returns kv.ErrNotFound if no job within the scope has this ID.
+func (q Queue[T]) find(ctx context.Context, id string, within scope) (found, error) {
+	if err := q.validate(); err != nil {
+		return found{}, err
+	}
+	var l lookup
+	var item kv.Item
+	var err error
+	for range maxLookups {
+		l = lookup{keys: q.keys(), id: id}
+		if item, err = l.run(ctx); !errors.Is(err, kv.ErrCompacted) {
+			break
+		}
+	}
+	switch {
+	case err != nil:
+		return found{}, err
+	case item.Key == "" && l.refused != nil && within == anyState:
+		return found{}, l.refused
+	case item.Key == "", within == onlyWaiting && !strings.HasPrefix(item.Key, waitingKeys):
+		return found{}, notDone(kv.ErrNotFound)
+	}
+	p, err := q.parse(item)
+	if err != nil {
+		return found{}, err
+	}
+	job := found{position: p, state: p.state(), readAt: l.rev, hinted: l.hinted}
+	if within == onlyWaiting && job.state == Running {
+		return found{}, notDone(kv.ErrNotFound)
+	}
+	return job, nil
+}
+
+// state returns Running for a job that a worker without a lease has claimed, although its key is a
+// delayed one.
+func (p position) state() State {
+	pending := p.due.After(time.Now())
+	switch {
+	case strings.HasPrefix(p.key, deadKeys):
+		return Dead
+	case strings.HasPrefix(p.key, runningKeys), p.Claimed && pending:
+		return Running
+	case strings.HasPrefix(p.key, delayedKeys) && pending:
+		return Delayed
+	}
+	return Ready
+}
+
+// lookup reads the places of one job at one revision. Its methods return the job's moving key, or
+// the zero Item.
+type lookup struct {
+	keys kv.KV
+	id   string
+
+	rev    kv.Revision
+	hinted bool
+	// refused is set if the caller may not read some place. One that only adds and cancels jobs needs
+	// no rights beyond the values and the waiting jobs.
+	refused error
+}
+
+func (l *lookup) run(ctx context.Context) (kv.Item, error) {
+	// Unlike a Get, a Txn is fresh even through a wrapper of the store that adds Local or MaxStaleness.
+	txn := kv.Txn{If: []kv.Compare{kv.Exists(valueKeys + l.id)}}
+	if key := firstKey(l.id); key != "" {
+		txn.Then = []kv.Op{kv.GetOp(kv.Key(key))}
+	}
+	now, err := l.keys.Txn(ctx, txn)
+	if err != nil || !now.Succeeded {
+		return kv.Item{}, err
+	}
+	l.rev = now.Revision
+	if len(now.Results) > 0 && len(now.Results[0].Items) > 0 {
+		return now.Results[0].Items[0], nil
+	}
+	for _, place := range []func(context.Context) (kv.Item, error){l.followHint, l.dead, l.running} {
+		item, err := place(ctx)
+		if errors.Is(err, kv.ErrPermissionDenied) {
+			l.refused = cmp.Or(l.refused, err)
+		} else if err != nil || item.Key != "" {
+			return item, err
+		}
+	}
+	// Ready jobs come first, because they are usually few.
+	if item, err := l.search(ctx, readyKeys); err != nil || item.Key != "" {
+		return item, err
+	}
+	return l.search(ctx, delayedKeys)
+}
+
+func (l *lookup) followHint(ctx context.Context) (kv.Item, error) {
+	hint, err := l.get(ctx, movedKeys+l.id)
+	l.hinted = hint.Key != ""
+	key := string(hint.Value)
+	if err != nil || !strings.HasPrefix(key, waitingKeys) || idIn(key) != l.id {
+		return kv.Item{}, err
+	}
+	return l.get(ctx, key)
+}
+
+func (l *lookup) dead(ctx context.Context) (kv.Item, error) { return l.get(ctx, deadKeys+l.id) }
+
+func (l *lookup) running(ctx context.Context) (kv.Item, error) { return l.search(ctx, runningKeys) }
+
+func (l *lookup) get(ctx context.Context, key string) (kv.Item, error) {
+	item, err := l.keys.Get(ctx, key, kv.AtLeast(l.rev), kv.AtRevision(l.rev))
+	if errors.Is(err, kv.ErrNotFound) {
+		return kv.Item{}, nil
+	}
+	return item, err
+}
+
+// search reads the moving keys with a prefix, until it meets the job's.
+func (l *lookup) search(ctx context.Context, prefix string) (kv.Item, error) {
+	for item, err := range l.keys.Scan(ctx, kv.Prefix(prefix), kv.AtLeast(l.rev), kv.AtRevision(l.rev)) {
+		if err != nil || idIn(item.Key) == l.id {
+			return item, err
+		}
+	}
+	return kv.Item{}, nil
+}
+
+// hintGrace is how long a hint outlives the time when its job is due, because a backlog may keep
+// the job waiting. Workers do not know of hints, so only its TTL removes the hint of a job that runs.
+const hintGrace = time.Hour
+
+// hintTTLs returns the TTLs to try for the hint of a job with this delay. A member may refuse one
+// above kv.MaxLeaseTTL from a remote client.
+func hintTTLs(delay time.Duration) []time.Duration {
+	ttl := min(max(delay, 0), kv.MaxLongLeaseTTL-hintGrace) + hintGrace
+	if ttl > kv.MaxLeaseTTL {
+		return []time.Duration{ttl, kv.MaxLeaseTTL}
+	}
+	return []time.Duration{ttl}
+}
+
+func setHint(id, key string, ttl time.Duration) kv.Op {
+	op := kv.SetOp(movedKeys+id, []byte(key))
+	op.TTL = ttl
+	return op
+}
+
+func deleteHint(id string) kv.Op { return kv.DeleteOp(kv.Key(movedKeys + id)) }

@@ -1,0 +1,154 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/readat"
+	"github.com/replkv/replkv/kv"
+)
+
+// State is what a job is waiting for. Counts describes the states.
+type State string
+
+// These are the states of a job.
+const (
+	Ready   State = "ready"
+	Delayed State = "delayed"
+	Running State = "running"
+	Dead    State = "dead"
+)
+
+// ranges returns the keys of the jobs in a state.
+func (q Queue[T]) ranges(s State) ([]kv.Range, error) {
+	over, pending := delays()
+	all := map[State][]kv.Range{Ready: {over, kv.Prefix(readyKeys)}, Delayed: {pending}, Running: {kv.Prefix(runningKeys)}, Dead: {kv.Prefix(deadKeys)}}
+	if all[s] == nil {
+		return nil, invalid("%q is not a state of a job", s)
+	}
+	return all[s], q.validate()
+}
+
+// Info describes a job.
+type Info[T any] struct {
+	ID        string
+	Value     T
+	Due       time.Time // when it may run; zero if it is running or dead
+	Attempts  int       // includes the one that is running
+	LastError string    // the first 2 KiB of the error of the latest attempt that has failed
+	Err       error     // set if Value could not be decoded
+}
+
+// Jobs yields the jobs in a state, at one revision. Delayed ones are in the order in which they become due. The loop may
+// change the queue. If an error occurs, it is yielded in the last pair.
+func (q Queue[T]) Jobs(ctx context.Context, s State) iter.Seq2[Info[T], error] {
+	return func(yield func(Info[T], error) bool) {
+		ranges, err := q.ranges(s)
+		var rev kv.Revision
+		if err == nil {
+			rev, err = q.Store.Revision(ctx)
+		}
+		if err != nil {
+			yield(Info[T]{}, err)
+			return
+		}
+		values := q.valueReader(rev)
+		for rows, err := range q.rowsAt(ctx, ranges, rev) {
+			values.Expect(q.valueKeysOf(rows))
+			for _, row := range rows {
+				job, err := q.listed(ctx, values, row, rev)
+				if !yield(job, err) || err != nil {
+					return
+				}
+			}
+			if err != nil {
+				yield(Info[T]{}, err)
+			}
+		}
+	}
+}
+
+// Jobs reads the values of firstRows jobs together, and then of four times as many, up to maxRows.
+// So a loop that ends early has read little more than it took.
+const (
+	firstRows = 16
+	maxRows   = 256
+)
+
+// rowsAt yields the moving keys in the ranges, in batches. An error comes with the last batch.
+func (q Queue[T]) rowsAt(ctx context.Context, ranges []kv.Range, rev kv.Revision) iter.Seq2[[]kv.Item, error] {
+	return func(yield func([]kv.Item, error) bool) {
+		var rows []kv.Item
+		size := firstRows
+		for _, r := range ranges {
+			for row, err := range q.keys().Scan(ctx, r, kv.AtLeast(rev), kv.AtRevision(rev)) {
+				if err != nil {
+					yield(rows, err)
+					return
+				}
+				rows = append(rows, row)
+				if len(rows) < size {
+					continue
+				}
+				if !yield(rows, nil) {
+					return
+				}
+				rows = rows[:0]
+				size = min(4*size, maxRows)
+			}
+		}
+		yield(rows, nil)
+	}
+}
+
+// valueReader returns a reader for keys that include the queue's Prefix.
+func (q Queue[T]) valueReader(rev kv.Revision) *readat.Reader[kv.Item] {
+	return readat.NewReader(readat.Source[kv.Item]{
+		Store:    q.Store,
+		Root:     q.Store,
+		Revision: int64(rev),
+		Describe: func(item kv.Item) (int64, int) { return int64(item.ModRevision), len(item.Value) },
+	})
+}
+
+func (q Queue[T]) valueKeysOf(rows []kv.Item) []string {
+	keys := make([]string, len(rows))
+	for i, row := range rows {
+		keys[i] = q.Prefix + valueKeys + idIn(row.Key)
+	}
+	return keys
+}
+
+// listed describes the job that has the moving key row.
+func (q Queue[T]) listed(ctx context.Context, values *readat.Reader[kv.Item], row kv.Item, rev kv.Revision) (Info[T], error) {
+	p, err := q.parse(row)
+	if err != nil {
+		return Info[T]{}, err
+	}
+	raw, known, err := values.Take(ctx, q.Prefix+valueKeys+p.id)
+	switch {
+	case err != nil:
+		return Info[T]{}, err
+	case !known || raw.Key == "":
+		return q.info(ctx, p, rev)
+	}
+	raw.Key = valueKeys + p.id
+	return q.describe(p, raw, nil), nil
+}
+
+// info reads the value of a job, and describes the job.
+func (q Queue[T]) info(ctx context.Context, p position, rev kv.Revision) (Info[T], error) {
+	raw, err := q.keys().Get(ctx, valueKeys+p.id, kv.AtLeast(rev), kv.AtRevision(rev))
+	if err != nil && !errors.Is(err, kv.ErrNotFound) {
+		return Info[T]{}, err
+	}
+	return q.describe(p, raw, err), nil
+}
+
+// describe takes the results of the Get of a job's value.
+func (q Queue[T]) describe(p position, raw kv.Item, missing error) Info[T] {
+	e, err := q.values().Decode(raw, missing)
+	return Info[T]{p.id, e.Value, p.due, p.Attempts, p.Error, err}
+}
