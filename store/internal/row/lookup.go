@@ -111,7 +111,10 @@ func (c *ChangeReader) Row(rev uint64, key []byte) (b []byte, err error) {
 	}
 	c.key = AppendChangeKey(c.key[:0], rev, key)
 	if !c.it.SeekGE(c.key) || !bytes.Equal(c.it.Key(), c.key) {
-		return nil, cmp.Or(AsCorrupt(c.it.Error()), fmt.Errorf("state: %q at revision %d: %w", key, rev, ErrNoChange))
+		// Passing key itself to Errorf would make it escape to the heap, so a scan would allocate a
+		// copy of each key, even without an error.
+		missing := fmt.Errorf("state: %q at revision %d: %w", string(key), rev, ErrNoChange)
+		return nil, cmp.Or(AsCorrupt(c.it.Error()), missing)
 	}
 	return ReadValue(c.it)
 }
