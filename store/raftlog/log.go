@@ -36,6 +36,9 @@ type Log struct {
 	gate   *gate.Gate // counts the calls that are using files
 	spares []string   // names of files to reuse; used only by the worker
 
+	// wroteStable is true once writeStable has synced all stable values. Only the worker uses it.
+	wroteStable bool
+
 	applied func() uint64 // see Tolerate; may be nil
 
 	closeOnce sync.Once

@@ -10,13 +10,16 @@ import (
 
 // Set stores value under key and returns once it is on stable storage. The key must be 1 to 1024
 // bytes long, and the value at most 1 MiB (otherwise ErrInvalid). Both are copied. Any other error
-// is fatal.
+// is fatal. Set may skip the write if the value is already on stable storage.
 func (l *Log) Set(key, value []byte) error {
 	if len(key) == 0 || len(key) > maxStableKey || len(value) > maxStableValue {
 		return fmt.Errorf("%w: the stable key (%d bytes) must be 1 to 1024 bytes long, and its value (%d bytes) must not exceed 1 MiB", ErrInvalid, len(key), len(value))
 	}
 	k, v := string(key), slices.Clone(value)
 	return l.write("Set", func() error {
+		if l.isDurable(k, v) {
+			return nil
+		}
 		stable := map[string][]byte{k: v}
 		for key, value := range l.stable() {
 			if key != k {
@@ -27,12 +30,24 @@ func (l *Log) Set(key, value []byte) error {
 	})
 }
 
+// isDurable reports whether this Log has itself written and synced value under key. It runs on the
+// worker.
+//
+// A value that Open has read does not count, although Open syncs the file. If a sync of the
+// previous process has failed, the value may exist only in the page cache, and Linux does not write
+// it again.
+func (l *Log) isDurable(key string, value []byte) bool {
+	old, ok := l.stable()[key]
+	return l.wroteStable && ok && slices.Equal(old, value) && (old == nil) == (value == nil)
+}
+
 // writeStable replaces the stable values.
 func (l *Log) writeStable(stable map[string][]byte) error {
 	first, next := l.ends()
 	if err := l.writeState(l.newest(), first, next, stable); err != nil {
 		return err
 	}
+	l.wroteStable = true
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.stable = stable
