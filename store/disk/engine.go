@@ -26,7 +26,8 @@ import (
 //   - Pebble syncs a new MANIFEST, but not its name, before it creates the marker that makes the
 //     MANIFEST the live one (version_set.go:649). A crash may leave only the marker, and the engine
 //     can then no longer be opened. ForEngine therefore syncs the directory before a marker is
-//     created.
+//     created. The marker of the format version does not need that: it names no file, and Pebble
+//     has just synced the directory (wal/standalone_manager.go:194, atomicfs/marker.go:227).
 //
 //   - Pebble panics if a directory cannot be synced (atomicfs/marker.go:231), even on its own
 //     goroutines. ForEngine calls fatal instead, which must not return.
@@ -89,7 +90,10 @@ type forEngine struct {
 	unread  unreadValues
 }
 
-const markerPrefix = "marker."
+const (
+	markerPrefix       = "marker."
+	formatMarkerPrefix = markerPrefix + "format-version."
+)
 
 func isTable(name string) bool {
 	return strings.HasSuffix(name, ".sst") || strings.HasSuffix(name, ".blob")
@@ -140,7 +144,7 @@ func (e *forEngine) Create(name string, c vfs.DiskWriteCategory) (vfs.File, erro
 	if isTable(base) {
 		e.tables.Store(true)
 	}
-	if strings.HasPrefix(base, markerPrefix) {
+	if strings.HasPrefix(base, markerPrefix) && !strings.HasPrefix(base, formatMarkerPrefix) {
 		if err := SyncDir(e.FS, e.PathDir(name)); err != nil {
 			return nil, e.check(name, err)
 		}
