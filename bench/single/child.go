@@ -25,6 +25,7 @@ const (
 	loading phase = "load"
 	empty   phase = "empty"
 	reading phase = "read"
+	sharing phase = "read with several callers"
 	writing phase = "write"
 	using   phase = "use"
 )
@@ -83,6 +84,8 @@ func (o order) run(open Open) ([]result, error) {
 		t.start("Open and first Get, empty: ms")
 	case reading:
 		t.read()
+	case sharing:
+		t.readTogether()
 	case using:
 		t.use()
 	case writing:
@@ -123,6 +126,22 @@ func (t *trial) get(i int) {
 	t.check(key, value)
 }
 
+func (t *trial) getMissing(i int) {
+	value, err := t.store.Get(keyOf(t.scattered(i)) + "?")
+	t.fail(err)
+	if value != nil {
+		t.fail(errors.New("a missing key has a value"))
+	}
+}
+
+func (t *trial) view(i int) {
+	var keys [10]string
+	for k := range keys {
+		keys[k] = keyOf(t.scattered(len(keys)*i + k))
+	}
+	t.fail(t.store.View(keys[:], t.check))
+}
+
 // scan returns a function that reads n keys.
 func (t *trial) scan(n int) func(int) {
 	return func(i int) {
@@ -134,10 +153,16 @@ func (t *trial) scan(n int) func(int) {
 	}
 }
 
+// hasTime reports whether a caller that has made n calls of a row may make another. It rarely reads
+// the clock, which would add to the cost of a call.
+func (t *trial) hasTime(n int, began time.Time) bool {
+	return n%64 != 1 || time.Since(began) < t.RowTime
+}
+
 // repeat calls op at most calls times, until the time for a row is over. It records the microseconds of CPU time for a call.
 func (t *trial) repeat(row string, calls int, op func(i int)) {
 	before, began, n := load.Spent(), time.Now(), 0
-	for ; n < calls && t.err == nil && (n%64 != 1 || time.Since(began) < t.RowTime); n++ {
+	for ; n < calls && t.err == nil && t.hasTime(n, began); n++ {
 		op(n)
 	}
 	t.results = append(t.results, result{row, load.Spent().Since(before).CPU.Seconds() * 1e6 / float64(n)})
@@ -166,19 +191,8 @@ func (t *trial) read() {
 	t.with(func() { t.get(0); t.repeat("Scan of 100, cold", t.Keys/1000, t.scan(100)) })
 	t.with(func() {
 		t.cached("Get, in memory", 10_000, t.get)
-		t.cached("Get of a missing key", 10_000, func(i int) {
-			value, err := t.store.Get(keyOf(t.scattered(i)) + "?")
-			if t.fail(err); value != nil {
-				t.fail(errors.New("a missing key has a value"))
-			}
-		})
-		t.cached("View with 10 Gets", 1000, func(i int) {
-			var keys [10]string
-			for k := range keys {
-				keys[k] = keyOf(t.scattered(len(keys)*i + k))
-			}
-			t.fail(t.store.View(keys[:], t.check))
-		})
+		t.cached("Get of a missing key", 10_000, t.getMissing)
+		t.cached("View with 10 Gets", 1000, t.view)
 		t.cached("Scan of 10", 200, t.scan(10))
 		t.cached("Scan of 100", 200, t.scan(100))
 		t.cached("Scan of all, per key", 1, t.scan(t.Keys))

@@ -4,7 +4,10 @@ import (
 	"iter"
 	"maps"
 	"path/filepath"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -47,7 +50,7 @@ func TestPhasesCheckResults(t *testing.T) {
 	run := func(p phase) ([]result, error) {
 		return order{p, filepath.Join(t.TempDir(), "full"), 1000, time.Millisecond}.run(func(string) (Store, error) { return store, nil })
 	}
-	for _, p := range []phase{empty, loading, reading, writing} {
+	for _, p := range []phase{empty, loading, reading, sharing, writing} {
 		if results, err := run(p); err != nil || len(results) == 0 {
 			t.Fatalf("%s: %v, %v", p, results, err)
 		}
@@ -56,8 +59,37 @@ func TestPhasesCheckResults(t *testing.T) {
 	if _, err := run(reading); err == nil {
 		t.Error("a short scan was not noticed")
 	}
+	if _, err := run(sharing); err == nil {
+		t.Error("a short scan was not noticed with several callers")
+	}
 	store.short, store.items[keyOf(7)] = false, recordOf(8)
 	if _, err := run(reading); err == nil {
 		t.Error("a wrong value was not noticed")
 	}
+	if _, err := run(sharing); err == nil {
+		t.Error("a wrong value was not noticed with several callers")
+	}
+}
+
+// TestCallersDivideColdCalls checks that all callers run at the same time, and that each call is
+// made exactly once. A repeated call would not be cold.
+func TestCallersDivideColdCalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var made [100]atomic.Int32
+		var arrived sync.WaitGroup
+		arrived.Add(Callers)
+		tr := &trial{order: order{RowTime: time.Second}}
+		tr.repeatTogether("row", len(made), func(_ *trial, i int) {
+			if i < Callers {
+				arrived.Done()
+				arrived.Wait()
+			}
+			made[i].Add(1)
+		})
+		for i := range made {
+			if n := made[i].Load(); n != 1 {
+				t.Errorf("call %d was made %d times, want once", i, n)
+			}
+		}
+	})
 }

@@ -38,6 +38,7 @@ func Main(args []string) (err error) {
 	flags.DurationVar(&o.RowTime, "row", time.Second, "how long the calls of a row are repeated")
 	names := flags.String("systems", strings.Join(systems, ","), "stores, separated by commas; NAME=PATH is replkv from the checkout at an absolute path")
 	rounds := flags.Int("rounds", 3, "number of rounds")
+	concurrent := flags.Bool("concurrent", false, fmt.Sprintf("measure only the reads with %d callers", Callers))
 	flags.Parse(args)
 	if o.Keys < 1000 || o.RowTime <= 0 || *rounds < 1 || flags.NArg() > 0 {
 		return errors.New("the group takes only flags, and needs at least 1000 keys, a positive -row and a round")
@@ -54,13 +55,20 @@ func Main(args []string) (err error) {
 		return fmt.Errorf("build: %w", err)
 	}
 	var rows []string
-	phases := slices.Concat([]phase{loading}, slices.Repeat([]phase{empty, reading}, *rounds), slices.Repeat([]phase{writing, using}, *rounds))
+	phases := slices.Concat([]phase{loading}, slices.Repeat([]phase{empty, reading}, *rounds),
+		slices.Repeat([]phase{sharing}, *rounds), slices.Repeat([]phase{writing, using}, *rounds))
+	if *concurrent {
+		phases = slices.Concat([]phase{loading}, slices.Repeat([]phase{sharing}, *rounds))
+	}
 	for turn, phase := range phases {
 		for i := range columns {
 			o.Phase = phase
 			if rows, err = columns[(turn+i)%len(columns)].run(ctx, o, rows); err != nil {
 				return err
 			}
+		}
+		if *concurrent && phase == loading {
+			rows = nil // leaves out the size on disk
 		}
 	}
 	return printTable(rows, columns)

@@ -17,7 +17,8 @@ type Open func(dir string) (Store, error)
 // Visit receives a key and its value.
 type Visit func(key string, value []byte)
 
-// A Store is one of the compared systems. A value is nil if its key does not exist.
+// A Store is one of the compared systems. A value is nil if its key does not exist. Get, View
+// and Scan must be safe for concurrent use.
 type Store interface {
 	Set(key string, value []byte) error
 	// Load writes many keys, and then brings the store into the state that it would reach over time.

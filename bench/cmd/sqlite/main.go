@@ -29,6 +29,9 @@ func open(dir string) (single.Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	// By default, database/sql keeps only two idle connections. Concurrent callers would keep opening
+	// new ones, whose caches are empty.
+	db.SetMaxIdleConns(single.Callers)
 	_, err = db.Exec("CREATE TABLE IF NOT EXISTS records (key TEXT PRIMARY KEY, value BLOB) WITHOUT ROWID")
 	prepare := func(query string) *sql.Stmt {
 		statement, failed := db.Prepare(query)
