@@ -35,8 +35,8 @@ func openSingleOn(fs disk.FS) (*replkv.DB, error) {
 
 // TestKilledOpenThenPowerFailure kills a process at each file operation of a new store's Open. What
 // the process has written stays in the page cache. A second process opens the store and writes a
-// key. The power fails before each sync of that process, and after the write. The store must open
-// after each failure, and must have the key if the write was acknowledged.
+// key. The power fails at each sync and marker of that process, and after the write. The store must
+// open after each failure, and must have the key if the write was acknowledged.
 func TestKilledOpenThenPowerFailure(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()
@@ -58,13 +58,13 @@ func TestKilledOpenThenPowerFailure(t *testing.T) {
 		if reopenErr != nil {
 			t.Fatalf("killed at operation %d: the next process failed: %v", k, reopenErr)
 		}
-		for i, left := range during {
-			if !sweep.Tries(i+k, 7) {
+		for i, f := range during {
+			if !f.at.Is(faultfs.Create, "marker.manifest.") && !sweep.Tries(i+k, 7) {
 				continue
 			}
 			failures++
-			if err := checkSingle(left, nil); err != nil {
-				t.Errorf("seed %d, killed at operation %d, power failure before sync %d: %v, want a working store", seed, k, i+1, err)
+			if err := checkSingle(f.left, nil); err != nil {
+				t.Errorf("seed %d, killed at operation %d, power failure at %+v: %v, want a working store", seed, k, f.at, err)
 			}
 		}
 		failures++
@@ -78,17 +78,29 @@ func TestKilledOpenThenPowerFailure(t *testing.T) {
 	t.Logf("%d kills, %d power failures", kills, failures)
 }
 
+// A powerFailure is what is left on a disk that loses power at an operation.
+type powerFailure struct {
+	at   faultfs.Op
+	left *disk.Mem
+}
+
 // reopenAndCrash opens the store and writes a key. It returns what a power failure would leave
-// before each sync, and after the write.
-func reopenAndCrash(mem *disk.Mem, seed uint64) (during []*disk.Mem, after *disk.Mem, err error) {
+// before each sync, when Pebble creates a marker file, and after the write.
+func reopenAndCrash(mem *disk.Mem, seed uint64) (during []powerFailure, after *disk.Mem, err error) {
 	var mu sync.Mutex
-	var left []*disk.Mem
+	var failures []powerFailure
 	fs := faultfs.New(mem)
 	fs.SetFault(func(o faultfs.Op) error {
-		if o.Is(faultfs.Syncs, "") {
-			mu.Lock()
-			defer mu.Unlock()
-			left = append(left, disk.Crash(mem, seed+uint64(len(left))))
+		mu.Lock()
+		defer mu.Unlock()
+		switch {
+		case o.Is(faultfs.Syncs, ""):
+			failures = append(failures, powerFailure{o, disk.Crash(mem, seed+uint64(o.N))})
+		case o.Is(faultfs.Create, "marker."):
+			// In the worst case, the marker survives, and nothing else that has not been synced.
+			left := disk.CrashHard(mem)
+			failures = append(failures, powerFailure{o, left})
+			return errors.Join(disk.MkdirAll(left, left.PathDir(o.Path)), disk.Mark(left, o.Path))
 		}
 		return nil
 	})
@@ -101,7 +113,7 @@ func reopenAndCrash(mem *disk.Mem, seed uint64) (during []*disk.Mem, after *disk
 	_, err = db.Set(ctx, "acknowledged", nil)
 	after = disk.CrashHard(mem)
 	mu.Lock()
-	during = left
+	during = failures
 	mu.Unlock()
 	return during, after, errors.Join(err, db.Close())
 }
