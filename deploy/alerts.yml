@@ -134,3 +134,12 @@ groups:
         annotations:
           summary: "A member does not catch up"
           runbook_url: "https://github.com/replkv/replkv/blob/main/docs/troubleshooting.md#a-member-is-catching-up-or-not-ready"
+      # Every process reports the same queue, so take the maximum. The range bridges a scrape that lacks the metric.
+      - alert: ReplkvQueueBacklog
+        expr: |
+          max by (job, queue) (max_over_time(replkv_queue_backlog_age_seconds[2m])) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A queue has a backlog"
+          runbook_url: "https://github.com/replkv/replkv/blob/main/docs/troubleshooting.md#a-queue-has-a-backlog"

@@ -238,3 +238,18 @@ tests:
       - {series: 'replkv_peer_lag_entries{job="replkv",member="a",peer="b"}', values: 90000-1000x30}
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="ReplkvMemberDoesNotCatchUp",alertstate="firing"})', eval_time: 20m, exp_samples: []}
+  - name: "QueueBacklog: two processes report one queue whose jobs wait, and scrapes miss it during an election"
+    interval: 1m
+    input_series:
+      - {series: 'replkv_queue_backlog_age_seconds{job="replkv",instance="a",queue="mails/"}', values: 0+60x17 stale 1140+60x10}
+      - {series: 'replkv_queue_backlog_age_seconds{job="replkv",instance="b",queue="mails/"}', values: 0+60x17 stale 1140+60x10}
+      - {series: 'replkv_queue_backlog_age_seconds{job="replkv",instance="a",queue="reports/"}', values: 0x30}
+    promql_expr_test:
+      - {expr: 'count by (queue) (ALERTS{alertname="ReplkvQueueBacklog",alertstate="firing"})', eval_time: 20m, exp_samples: [{labels: '{queue="mails/"}', value: 1}]}
+  - name: "QueueBacklog: two processes report a short wait"
+    interval: 1m
+    input_series:
+      - {series: 'replkv_queue_backlog_age_seconds{job="replkv",instance="a",queue="mails/"}', values: 200x30}
+      - {series: 'replkv_queue_backlog_age_seconds{job="replkv",instance="b",queue="mails/"}', values: 200x30}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="ReplkvQueueBacklog",alertstate="firing"})', eval_time: 20m, exp_samples: []}

@@ -227,7 +227,7 @@ func TestDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var names []string
+	names := []string{queueAgeName, queueJobsName}
 	for _, f := range statusFamilies {
 		names = append(names, f.name)
 	}

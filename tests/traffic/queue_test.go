@@ -40,6 +40,9 @@ func workUntil(ctx context.Context, q queue.Queue[int], dead int) error {
 		})
 	}()
 	for {
+		if _, err := q.BacklogAge(ctx); err != nil {
+			return err
+		}
 		if n, err := q.Counts(ctx); err != nil || n.Dead == int64(dead) {
 			return err
 		}
@@ -100,6 +103,6 @@ var purge = operation{name: "Purge",
 	}}
 
 // work gets through a backlog, and stops although jobs keep arriving.
-var work = operation{name: "Work Counts", history: true,
+var work = operation{name: "Work Counts BacklogAge", history: true,
 	prepare: func(s *scene) { s.addJobs(10, 0) },
 	run:     func(ctx context.Context, s *scene) error { return workUntil(ctx, s.queue(s.store), 10) }}
