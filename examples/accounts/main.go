@@ -6,6 +6,7 @@
 //	curl localhost:8080/accounts/ann@example.com
 //	curl localhost:8080/import --data-binary @accounts.jsonl
 //	curl 'localhost:8080/accounts?cursor=...'
+//	curl localhost:8080/metrics
 package main
 
 import (
@@ -25,7 +26,11 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/metrics"
 	"github.com/replkv/replkv/queue"
 	"github.com/replkv/replkv/tuple"
 )
@@ -125,7 +130,17 @@ func (s *service) routes() http.Handler {
 	mux.Handle("GET /accounts/{email}", handler(s.find))
 	mux.Handle("GET /accounts", handler(s.list))
 	mux.Handle("POST /import", handler(s.load))
+	mux.Handle("GET /metrics", s.monitor())
 	return mux
+}
+
+// monitor serves the metrics of the store, and the backlog of each queue.
+func (s *service) monitor() http.Handler {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(metrics.NewCollector(s.db, nil))
+	registry.MustRegister(metrics.NewQueueCollector(s.welcome, nil))
+	registry.MustRegister(metrics.NewQueueCollector(s.reports, nil))
+	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{})
 }
 
 // create saves an account and the job that greets it, in one transaction.

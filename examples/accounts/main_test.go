@@ -63,6 +63,8 @@ func TestService(t *testing.T) {
 			t.Errorf("%d accounts are listed", n)
 		}
 
+		call("GET", "/metrics", "", 200, `replkv_queue_jobs{queue="welcome/",state="ready"} 1`)
+
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		var greeted []string
