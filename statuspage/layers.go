@@ -3,22 +3,65 @@ package statuspage
 import (
 	"context"
 	"net/http"
+	"slices"
 
 	"github.com/replkv/replkv/internal/upkeep/inventory"
 )
+
+// rowsAfterTimeout limits each table when the search has used up its time, because little time is
+// left to render the page.
+const rowsAfterTimeout = 1000
 
 // layers shows the queues and indexes below a prefix, at the newest revision. Unlike the other pages, it needs a leader.
 func (b *browser) layers(w http.ResponseWriter, r *http.Request) {
 	p := &keysPage{header: header{b.id, "layers"}, Prefix: r.FormValue("prefix")}
 	ctx, cancel := context.WithTimeout(r.Context(), keysTimeout*4/5)
 	defer cancel()
-	var err error
-	if p.Indexes, err = inventory.Indexes(ctx, b.db, parseKey(p.Prefix)); err == nil {
-		p.Queues, err = inventory.Queues(ctx, b.db, parseKey(p.Prefix))
-	}
-	p.fail(err)
-	if ctx.Err() != nil {
-		p.Error = "The search has not finished in time. Enter a longer prefix, and check that the cluster has a leader."
-	}
+	found, err := inventory.Search{Prefix: parseKey(p.Prefix), Queues: true, Indexes: true}.Run(ctx, b.db)
+	p.showFound(found, err, ctx.Err() != nil)
 	render(w, "layers", p)
+}
+
+// showFound fills the page with the result of a search, and says what the result lacks.
+func (p *keysPage) showFound(found inventory.Result, err error, timedOut bool) {
+	p.Queues, p.Indexes = found.Queues, found.Indexes
+	if err == nil {
+		return
+	}
+	p.Queues = shortest(p.Queues, func(q inventory.Queue) int { return len(q.Prefix) })
+	p.Indexes = shortest(p.Indexes, func(x inventory.Index) int { return len(x.IndexPrefix) })
+	rows := len(p.Queues) + len(p.Indexes)
+	complete := found.Complete && rows == len(found.Queues)+len(found.Indexes)
+	switch {
+	case !timedOut:
+		p.fail(err)
+		if !complete && rows > 0 {
+			p.Error = "The list may be incomplete. " + p.Error
+		}
+	case complete:
+		p.Error = "Counting has not finished in time. For the missing numbers, run replkv queue ls or replkv index ls."
+	default:
+		p.Error = "The search has not finished in time, so the list may be incomplete. " +
+			"Enter a longer prefix, and check that the cluster has a leader."
+	}
+}
+
+// shortest returns up to rowsAfterTimeout rows, in their order. It prefers those with short names,
+// which are in the top folders.
+func shortest[T any](rows []T, length func(T) int) []T {
+	if len(rows) <= rowsAfterTimeout {
+		return rows
+	}
+	order := make([]int, len(rows))
+	for i := range order {
+		order[i] = i
+	}
+	slices.SortStableFunc(order, func(a, b int) int { return length(rows[a]) - length(rows[b]) })
+	order = order[:rowsAfterTimeout]
+	slices.Sort(order)
+	var kept []T
+	for _, i := range order {
+		kept = append(kept, rows[i])
+	}
+	return kept
 }

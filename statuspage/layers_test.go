@@ -1,12 +1,16 @@
 package statuspage
 
 import (
+	"context"
 	"errors"
+	"fmt"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"testing/synctest"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/upkeep/inventory"
 	"github.com/replkv/replkv/queue"
 	"github.com/replkv/replkv/replkvtest"
 )
@@ -27,5 +31,46 @@ func TestQueuesAndIndexes(t *testing.T) {
 		page := New(db, Options{Keys: true})
 		wants(t, get(t, page, "/layers"), "&lt;b&gt;/mails/</a></th>\n<td class=\"number\">1<", "&lt;b&gt;/users/</th>\n<td>&lt;i&gt;</td><td>lagging</td><td class=\"number\">1<")
 		wants(t, get(t, page, "/layers?prefix=other"), "no such queues")
+	})
+}
+
+func TestUnfinishedSearch(t *testing.T) {
+	uncounted := inventory.Result{Queues: []inventory.Queue{{Prefix: "<b>/"}}, Indexes: []inventory.Index{{Table: "users/"}}}
+	complete := uncounted
+	complete.Complete = true
+	many := inventory.Result{Complete: true}
+	for i := range rowsAfterTimeout {
+		many.Queues = append(many.Queues, inventory.Queue{Prefix: fmt.Sprint("tenants/", i)})
+	}
+	many.Queues = append(many.Queues, inventory.Queue{Prefix: "work/"})
+	for name, c := range map[string]struct {
+		found      inventory.Result
+		err        error
+		timedOut   bool
+		incomplete bool
+		text       string
+	}{
+		"a timeout":            {uncounted, context.DeadlineExceeded, true, true, "&lt;b&gt;/</a></th>\n<td class=\"number\" colspan=\"4\">not counted"},
+		"a timeout of a count": {complete, context.DeadlineExceeded, true, false, "Counting has not finished"},
+		"a success in time":    {complete, nil, true, false, "users/"},
+		"an error":             {uncounted, replkv.ErrClosed, false, true, "cannot be read"},
+		"too many rows":        {many, context.DeadlineExceeded, true, true, ">work/<"},
+	} {
+		p, w := &keysPage{}, httptest.NewRecorder()
+		p.showFound(c.found, c.err, c.timedOut)
+		render(w, "layers", p)
+		wants(t, w.Body.String(), c.text)
+		if got := strings.Contains(w.Body.String(), "may be incomplete"); got != c.incomplete {
+			t.Errorf("after %s, the page says that the list may be incomplete: %v, want %v", name, got, c.incomplete)
+		}
+	}
+}
+
+func TestSearchWithoutQuorum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := replkvtest.NewCluster(t, 3)
+		page := New(cluster.DB(0), Options{Keys: true})
+		cluster.Partition()
+		wants(t, get(t, page, "/layers"), "the list may be incomplete", "has a leader")
 	})
 }

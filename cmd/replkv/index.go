@@ -15,7 +15,8 @@ import (
 func (a *app) indexCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "index", Short: "List and drop the indexes of tables", Example: "  replkv index ls"}
 	cmd.AddCommand(withClient(patience, &cobra.Command{Use: "ls [PREFIX]", Short: "List indexes", Args: cobra.MaximumNArgs(1),
-		Long: "List indexes. To find them, the command reads all other keys below PREFIX. An index is incomplete until Build has finished.\n" +
+		Long: "List indexes. To find them, the command reads all other keys below PREFIX. It begins with the top folders,\n" +
+			"and a terminal shows the indexes found so far. An index is incomplete until Build has finished.\n" +
 			"It is lagging if a program that does not declare it has written records. Such a program leaves a mark for each record,\n" +
 			"and lookups are slower because they also read the marks.", Example: "  replkv index ls users/"}, a.listIndexes),
 		withClient(patience, &cobra.Command{Use: "drop TABLE NAME", Short: "Delete an index and its rows", Args: cobra.ExactArgs(2),
@@ -25,15 +26,15 @@ func (a *app) indexCommand() *cobra.Command {
 }
 
 func (a *app) listIndexes(ctx context.Context, db *cluster, args []string) error {
-	indexes, err := inventory.Indexes(ctx, db, append(args, "")[0])
+	found, err := a.search(ctx, db, inventory.Search{Prefix: append(args, "")[0], Indexes: true})
 	if err != nil {
 		return err
 	}
 	if a.json {
-		return a.printJSON(map[string]any{"indexes": append([]inventory.Index{}, indexes...)})
+		return a.printJSON(map[string]any{"indexes": append([]inventory.Index{}, found.Indexes...)})
 	}
 	t := newTable(a.out, "TABLE", "INDEX", "UNIQUE", "STATE", "MARKS")
-	for _, x := range indexes {
+	for _, x := range found.Indexes {
 		t.row(cell(cmp.Or(x.Table, x.IndexPrefix)), cell(x.Name), map[bool]string{true: "yes", false: "no"}[x.Unique], x.State, fmt.Sprint(x.Marks))
 	}
 	return t.print()

@@ -47,7 +47,8 @@ func meantQueue(ctx context.Context, db *cluster, name string) (string, error) {
 func (a *app) queueCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "queue", Short: "List job queues, and retry or discard dead letters (jobs that have failed for good)", Example: "  replkv queue ls"}
 	cmd.AddCommand(withClient(patience, &cobra.Command{Use: "ls [PREFIX]", Short: "List the queues that have jobs or workers", Args: cobra.MaximumNArgs(1),
-		Long: "List the queues that have jobs or workers. It reads all other keys below PREFIX to find them.", Example: "  replkv queue ls tenants/a/"}, a.listQueues),
+		Long: "List the queues that have jobs or workers. It reads all other keys below PREFIX to find them.\n" +
+			"It begins with the top folders, and a terminal shows the queues found so far.", Example: "  replkv queue ls tenants/a/"}, a.listQueues),
 		withClient(patience, &cobra.Command{Use: "dead QUEUE", Short: "List the dead letters of a queue", Args: cobra.ExactArgs(1),
 			Example: "  replkv queue dead mails/"}, a.listDead),
 		a.deadCommand("retry", "Put dead letters back into their queue", rawQueue.Retry),
@@ -56,15 +57,15 @@ func (a *app) queueCommand() *cobra.Command {
 }
 
 func (a *app) listQueues(ctx context.Context, db *cluster, args []string) error {
-	queues, err := inventory.Queues(ctx, db.Client, append(args, "")[0])
+	found, err := a.search(ctx, db, inventory.Search{Prefix: append(args, "")[0], Queues: true})
 	if err != nil {
 		return err
 	}
 	if a.json {
-		return a.printJSON(map[string]any{"queues": append([]inventory.Queue{}, queues...)})
+		return a.printJSON(map[string]any{"queues": append([]inventory.Queue{}, found.Queues...)})
 	}
 	t := newTable(a.out, "QUEUE", "READY", "DELAYED", "RUNNING", "DEAD")
-	for _, q := range queues {
+	for _, q := range found.Queues {
 		t.row(cell(q.Prefix), fmt.Sprint(q.Ready), fmt.Sprint(q.Delayed), fmt.Sprint(q.Running), fmt.Sprint(q.Dead))
 	}
 	return t.print()

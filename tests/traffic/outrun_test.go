@@ -45,7 +45,8 @@ func TestPurgeWithoutAPause(t *testing.T) {
 }
 
 func TestListQueuesWithoutAPause(t *testing.T) {
-	if queues, err := inventory.Queues(t.Context(), &outrun{Store: replkvtest.Open(t), t: t}, ""); len(queues) != 1 || err != nil {
-		t.Errorf("found %v: %v", queues, err)
+	found, err := inventory.Search{Queues: true}.Run(t.Context(), &outrun{Store: replkvtest.Open(t), t: t})
+	if len(found.Queues) != 1 || err != nil {
+		t.Errorf("found %v: %v", found.Queues, err)
 	}
 }

@@ -63,12 +63,8 @@ var listLayers = operation{name: "(queue ls, index ls)", history: true,
 		s.must(s.imported(s.leader).Build(s.Context()))
 	},
 	run: func(ctx context.Context, s *scene) error {
-		queues, err := inventory.Queues(ctx, s.store, s.prefix)
-		if err != nil {
-			return err
-		}
-		indexes, err := inventory.Indexes(ctx, s.store, s.prefix)
-		return errors.Join(err, atLeast(len(queues), 1), atLeast(len(indexes), 1))
+		found, err := inventory.Search{Prefix: s.prefix, Queues: true, Indexes: true}.Run(ctx, s.store)
+		return errors.Join(err, atLeast(len(found.Queues), 1), atLeast(len(found.Indexes), 1))
 	}}
 
 // load also writes the hot records, on a condition that does not hold.

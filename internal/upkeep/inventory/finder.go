@@ -1,0 +1,100 @@
+package inventory
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/replkv/replkv/kv"
+)
+
+// finder recognizes queues and indexes among the keys of a walk, and decides which keys to skip.
+type finder struct {
+	store   kv.KV
+	prefix  string              // a queue is found only by its keys with this prefix
+	onQueue func(prefix string) // nil if queues are not wanted
+	onIndex func(Index)         // nil if indexes are not wanted
+	onBatch func()              // may be nil
+
+	reported map[string]bool // the prefixes that onQueue has got
+	// certain has the prefixes with a waiting job. Unlike "values/" and an ID, such a key is
+	// unlikely to be an application's own.
+	certain map[string]bool
+}
+
+// run searches the keys with the given prefixes, which must not overlap.
+func (f *finder) run(ctx context.Context, prefixes ...string) error {
+	f.reported, f.certain = map[string]bool{}, map[string]bool{}
+	return walkTopFirst(ctx, f.store, prefixes, func(batch []kv.Item) (skip string, err error) {
+		for _, item := range batch {
+			f.noteQueue(item.Key)
+			if err := f.noteIndexes(ctx, item); err != nil {
+				return "", err
+			}
+		}
+		if f.onBatch != nil {
+			f.onBatch()
+		}
+		if len(batch) < batchKeys {
+			return "", nil
+		}
+		if jobs := f.similarJobs(batch[len(batch)-1].Key); jobs != "" {
+			return jobs, nil
+		}
+		return f.rowsAround(ctx, sharedPrefix(batch), prefixes)
+	})
+}
+
+func (f *finder) noteQueue(key string) {
+	prefix, kind := splitQueueKey(key)
+	if prefix == "" || kind == hintKeys || !strings.HasPrefix(key, f.prefix) {
+		return
+	}
+	if kind == readyKeys || kind == delayedKeys {
+		f.certain[prefix] = true
+	}
+	if f.onQueue != nil && !f.reported[prefix] {
+		f.reported[prefix] = true
+		f.onQueue(prefix)
+	}
+}
+
+func (f *finder) noteIndexes(ctx context.Context, item kv.Item) error {
+	indexPrefix, ok := strings.CutSuffix(item.Key, listName)
+	if !ok || f.onIndex == nil {
+		return nil
+	}
+	// AtLeast saves a round trip to the leader for each key that merely ends like a list.
+	listed, err := Listed(ctx, f.store, indexPrefix, kv.AtLeast(item.ModRevision))
+	for _, x := range listed {
+		f.onIndex(x)
+	}
+	return err
+}
+
+// similarJobs returns the beginning that a job's key shares with those of many other jobs, or "".
+// The walk must skip no more than that, because another queue may be below the same prefix.
+func (f *finder) similarJobs(key string) string {
+	prefix, kind := splitQueueKey(key)
+	known := f.certain[prefix] || (f.onIndex == nil && f.reported[prefix])
+	if !known || kind == runningKeys || kind == workerKeys {
+		return ""
+	}
+	return key[:len(prefix)+len(kind)+1]
+}
+
+// rowsAround returns the prefix of a table's index rows if folder is among them, and otherwise "".
+// It reads no key outside the searched prefixes, because the caller may lack the right to do so.
+func (f *finder) rowsAround(ctx context.Context, folder string, searched []string) (string, error) {
+	for end := range len(folder) {
+		indexPrefix := folder[:end]
+		inside := func(prefix string) bool { return strings.HasPrefix(indexPrefix, prefix) }
+		if !strings.HasPrefix(folder[end:], rowKeys) || !slices.ContainsFunc(searched, inside) {
+			continue
+		}
+		if listed, err := Listed(ctx, f.store, indexPrefix); err != nil || len(listed) > 0 {
+			return indexPrefix + rowKeys, err
+		}
+	}
+	return "", nil
+}

@@ -1,0 +1,72 @@
+package inventory
+
+import "strings"
+
+// These belong to the stored format of package queue.
+const (
+	readyKeys   = "waiting/ready/"
+	delayedKeys = "waiting/delayed/"
+	runningKeys = "running/"
+	deadKeys    = "dead/"
+	valueKeys   = "values/"
+	workerKeys  = "workers/"
+	hintKeys    = "moved/" // a hint can outlive its job
+
+	idLength     = 26
+	workerLength = 16
+	stampLength  = 25
+)
+
+func inID(c byte) bool     { return '0' <= c && c <= '9' || 'A' <= c && c <= 'Z' }
+func inWorker(c byte) bool { return '0' <= c && c <= '9' || 'a' <= c && c <= 'f' }
+func inStamp(c byte) bool  { return '0' <= c && c <= '9' || c == 'T' || c == '.' }
+
+// OfQueue reports whether a key has the form of one that a queue writes for a job or a worker.
+func OfQueue(key string) bool {
+	_, kind := splitQueueKey(key)
+	return kind != ""
+}
+
+// splitQueueKey returns the prefix of a key's queue, and the kind of key that follows the prefix,
+// such as deadKeys. The kind is "" if the key is not a queue's. A search calls splitQueueKey for
+// every key in the store, for which a regular expression is too slow.
+func splitQueueKey(key string) (prefix, kind string) {
+	if folder, ok := cutName(key, workerLength, inWorker); ok {
+		return cutKind(folder, workerKeys)
+	}
+	folder, ok := cutName(key, idLength, inID)
+	if !ok {
+		return "", ""
+	}
+	parent := strings.TrimSuffix(folder, "/")
+	if above, ok := cutName(parent, workerLength, inWorker); ok {
+		return cutKind(above, runningKeys)
+	}
+	if above, ok := cutName(parent, stampLength, inStamp); ok {
+		return cutKind(above, readyKeys, delayedKeys)
+	}
+	return cutKind(folder, deadKeys, valueKeys, hintKeys)
+}
+
+// cutName returns the folder of a key, if exactly n valid bytes follow the key's last slash.
+func cutName(key string, n int, valid func(byte) bool) (folder string, ok bool) {
+	start := len(key) - n
+	if start < 1 || key[start-1] != '/' {
+		return "", false
+	}
+	for i := start; i < len(key); i++ {
+		if !valid(key[i]) {
+			return "", false
+		}
+	}
+	return key[:start], true
+}
+
+func cutKind(folder string, kinds ...string) (prefix, kind string) {
+	for _, kind := range kinds {
+		if prefix, ok := strings.CutSuffix(folder, kind); ok {
+			return prefix, kind
+		}
+	}
+	return "", ""
+}
