@@ -41,6 +41,25 @@ func Example() {
 	// context canceled
 }
 
+func ExampleQueue_Job() {
+	withStore(func(ctx context.Context, _ func(), db *replkv.DB) {
+		reminders := queue.Queue[string]{Store: db, Prefix: "reminders/"}
+		id, err := reminders.Enqueue(ctx, "order 7", queue.Delay(24*time.Hour))
+		check(err)
+		check(reminders.Reschedule(ctx, id, 48*time.Hour))
+		state, info, err := reminders.Job(ctx, id)
+		check(err)
+		fmt.Println(info.Value, "is", state)
+		check(reminders.Cancel(ctx, id))
+
+		_, _, err = reminders.Job(ctx, id)
+		fmt.Println(errors.Is(err, replkv.ErrNotFound))
+	})
+	// Output:
+	// order 7 is delayed
+	// true
+}
+
 // withStore calls fn with a store that has a single member.
 func withStore(fn func(ctx context.Context, stop func(), db *replkv.DB)) {
 	dir, err := os.MkdirTemp("", "replkv-example-")

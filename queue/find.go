@@ -21,14 +21,16 @@ import (
 // reads a key for each running job. It searches the waiting jobs only for one that waits again after
 // an attempt, that is periodic, or that a release before v0.7.0 has added or rescheduled.
 func (q Queue[T]) Job(ctx context.Context, id string) (State, Info[T], error) {
-	job, err := q.find(ctx, id, anyState)
+	var job found
+	var info Info[T]
+	err := despiteCompaction(func() (err error) {
+		job, err = q.find(ctx, id, anyState)
+		if err == nil {
+			info, err = q.info(ctx, job.position, job.readAt)
+		}
+		return err
+	})
 	if err != nil {
-		return "", Info[T]{}, err
-	}
-	info, err := q.info(ctx, job.position, job.readAt)
-	if errors.Is(err, kv.ErrCompacted) {
-		return q.Job(ctx, id)
-	} else if err != nil {
 		return "", Info[T]{}, err
 	}
 	if job.state == Running {
@@ -53,23 +55,24 @@ const (
 	onlyWaiting
 )
 
-// maxLookups limits how often a lookup begins again because its revision has been compacted.
-const maxLookups = 3
+// despiteCompaction repeats a lookup whose revision has been compacted. It gives up after a few
+// times, because a long search may never be quick enough.
+func despiteCompaction(lookup func() error) (err error) {
+	for range 5 {
+		if err = lookup(); !errors.Is(err, kv.ErrCompacted) {
+			break
+		}
+	}
+	return err
+}
 
 // find returns kv.ErrNotFound if no job within the scope has this ID.
 func (q Queue[T]) find(ctx context.Context, id string, within scope) (found, error) {
 	if err := q.validate(); err != nil {
 		return found{}, err
 	}
-	var l lookup
-	var item kv.Item
-	var err error
-	for range maxLookups {
-		l = lookup{keys: q.keys(), id: id}
-		if item, err = l.run(ctx); !errors.Is(err, kv.ErrCompacted) {
-			break
-		}
-	}
+	l := lookup{keys: q.keys(), id: id}
+	item, err := l.run(ctx)
 	switch {
 	case err != nil:
 		return found{}, err

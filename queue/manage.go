@@ -55,7 +55,11 @@ func with(txn kv.Txn, op kv.Op) kv.Txn {
 // again if the job has moved meanwhile.
 func (q Queue[T]) changeWaiting(ctx context.Context, id string, change func(found) []kv.Txn) error {
 	for {
-		job, err := q.find(ctx, id, onlyWaiting)
+		var job found
+		err := despiteCompaction(func() (err error) {
+			job, err = q.find(ctx, id, onlyWaiting)
+			return err
+		})
 		if err != nil {
 			return err
 		}
