@@ -40,6 +40,14 @@ func newOperator(t *testing.T, commit string) *operator {
 // startRollout starts three members of an earlier release, and the clients.
 func startRollout(t *testing.T, commit string) *operator {
 	o := newOperator(t, commit)
+	o.startMembers()
+	o.loads = []*load{startLoad(t, o.old, o.endpoints), startLoad(t, o.next, o.endpoints)}
+	return o
+}
+
+// startMembers starts three members of the earlier release.
+func (o *operator) startMembers() {
+	t := o.t
 	c, err := process.NewCluster(t.TempDir(), "a", "b", "c")
 	if err != nil {
 		t.Fatal(err)
@@ -51,8 +59,6 @@ func startRollout(t *testing.T, commit string) *operator {
 		o.members, o.endpoints = append(o.members, m), append(o.endpoints, m.Addr)
 	}
 	o.until(healthy, o.old, "check")
-	o.loads = []*load{startLoad(t, o.old, o.endpoints), startLoad(t, o.next, o.endpoints)}
-	return o
 }
 
 func (o *operator) try(r release, args ...string) (string, error) {

@@ -3,9 +3,14 @@
 package upgrade
 
 import (
+	"fmt"
 	"io"
+	"iter"
+	"strings"
+	"testing"
 	"time"
 
+	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -35,4 +40,60 @@ func (e *expiring) readWithCombinedOptions() {
 			t.Errorf("Scan has found %d keys, want 1", found)
 		}
 	}
+}
+
+// TestFindThroughV060 reads through a member that ignores the read options of a GetMany. The answers
+// must stay right while records change, and Local must work without a quorum.
+func TestFindThroughV060(t *testing.T) {
+	const records = 100
+	op := newOperator(t, v060)
+	op.startMembers()
+	ctx := t.Context()
+	db, err := client.Dial(client.Config{Endpoints: op.endpoints[:1], Insecure: true, RequestTimeout: patience})
+	must(t, err)
+	defer db.Close()
+	table := kv.IndexedTable[string]{Store: db, Prefix: "t/", Indexes: []kv.Index[string]{{Name: "word", Values: strings.Fields}}}
+	version := 0
+	overwrite := func() {
+		version++
+		w := table.BulkWriter(ctx)
+		for i := range records {
+			must(t, w.Set(fmt.Sprint(i), fmt.Sprint("all ", version)))
+		}
+		must(t, w.Flush())
+	}
+	check := func(read string, entries iter.Seq2[kv.Entry[string], error], afterFirst func()) {
+		want := fmt.Sprint("all ", version)
+		found := 0
+		for e, err := range entries {
+			if err != nil || e.Value != want {
+				t.Fatalf("%s yielded %+v, %v; want the value %q", read, e, err, want)
+			}
+			if found++; found == 1 {
+				afterFirst()
+			}
+		}
+		if found != records {
+			t.Errorf("%s found %d records, want %d", read, found, records)
+		}
+	}
+	wrapped := table
+	wrapped.Store = struct{ kv.KV }{db}
+	all := kv.Key("all")
+	readLocally := func(afterFirst func()) {
+		check("Find with Local", table.Find(ctx, "word", all, kv.Local()), afterFirst)
+		check("Find with Local through a wrapper", wrapped.Find(ctx, "word", all, kv.Local()), afterFirst)
+		must(t, db.View(ctx, func(tx *kv.ReadTx) error {
+			check("Find in a View", table.At(tx).Find("word", all), afterFirst)
+			return nil
+		}, kv.Local()))
+	}
+
+	overwrite()
+	check("Find", table.Find(ctx, "word", all), overwrite)
+	check("Find through a wrapper", wrapped.Find(ctx, "word", all), overwrite)
+	readLocally(overwrite)
+	op.members[1].Kill()
+	op.members[2].Kill()
+	readLocally(func() {})
 }

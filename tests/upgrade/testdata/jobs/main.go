@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/client"
+	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/queue"
 )
 
@@ -30,6 +31,21 @@ func main() {
 		case "enqueue":
 			_, err := q.Enqueue(ctx, arg)
 			answer <- fmt.Sprint(err)
+		case "add": // a value and a delay; the answer is the ID
+			value, delay := withDelay(arg)
+			id, err := q.Enqueue(ctx, value, queue.Delay(delay))
+			if err != nil {
+				log.Fatal(err)
+			}
+			answer <- id
+		case "cancel":
+			answer <- fmt.Sprint(q.Cancel(ctx, arg))
+		case "move": // an ID and a delay
+			id, delay := withDelay(arg)
+			answer <- fmt.Sprint(q.Reschedule(ctx, id, delay))
+		case "work": // until the program ends
+			go func() { log.Fatal(q.Work(context.Background(), 2, tally(db))) }()
+			answer <- "working"
 		case "every":
 			ctx, stop := context.WithTimeout(ctx, time.Second)
 			answer <- fmt.Sprint(errors.Is(q.Every(ctx, arg, 100*365*24*time.Hour, arg), context.DeadlineExceeded))
@@ -57,5 +73,31 @@ func main() {
 		}
 		fmt.Println(<-answer)
 		stop()
+	}
+}
+
+func withDelay(arg string) (string, time.Duration) {
+	word, text, _ := strings.Cut(arg, " ")
+	delay, err := time.ParseDuration(text)
+	if err != nil {
+		log.Fatal(err)
+	}
+	return word, delay
+}
+
+// tally counts the attempts and the results of each job. The first attempt fails if the value ends
+// with an exclamation mark. The test has a copy of this function.
+func tally(db kv.KV) func(context.Context, *queue.Job[string]) error {
+	return func(ctx context.Context, job *queue.Job[string]) error {
+		if _, err := db.Set(ctx, "attempts/"+job.Value, nil); err != nil {
+			return err
+		}
+		if job.Attempt == 1 && strings.HasSuffix(job.Value, "!") {
+			return queue.RetryAfter(100*time.Millisecond, nil)
+		}
+		_, err := db.Update(ctx, func(tx *kv.Tx) error {
+			return errors.Join(job.Finish(tx), tx.Set("results/"+job.Value, []byte("old")))
+		})
+		return err
 	}
 }

@@ -1,0 +1,307 @@
+package kv_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/test/bufconn"
+
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/client"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/replkvtest"
+)
+
+const teamSize = 300
+
+var team = kv.Key("team")
+
+func teamKey(i int) string { return fmt.Sprintf("%03d", i) }
+
+// fillTeam gives all members of the team this age.
+func fillTeam(t *testing.T, s kv.KV, age int) {
+	t.Helper()
+	w := users(s, byTag).BulkWriter(t.Context())
+	for i := range teamSize {
+		must(t, w.Set(teamKey(i), user{Age: age, Tags: []string{"team"}}))
+	}
+	must(t, w.Flush())
+}
+
+// wantTeam calls afterFirst once it has the first record.
+func wantTeam(t *testing.T, read string, entries iter.Seq2[kv.Entry[user], error], age int, afterFirst func()) {
+	t.Helper()
+	n := 0
+	for e, err := range entries {
+		if err != nil || e.Key != teamKey(n) || e.Value.Age != age {
+			t.Fatalf("%s: record %d is %+v, %v; want the age %d", read, n, e, err, age)
+		}
+		if n == 0 && afterFirst != nil {
+			afterFirst()
+		}
+		n++
+	}
+	if n != teamSize {
+		t.Errorf("%s found %d records, want %d", read, n, teamSize)
+	}
+}
+
+// countedClient returns a client, and the number of its calls apart from streams.
+func countedClient(t *testing.T, cfg client.Config) (*client.Client, *atomic.Int64) {
+	calls := new(atomic.Int64)
+	cfg.DialOptions = append(cfg.DialOptions, grpc.WithChainUnaryInterceptor(
+		func(ctx context.Context, method string, req, res any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			calls.Add(1)
+			return invoke(ctx, method, req, res, conn, opts...)
+		}))
+	c, err := client.Dial(cfg)
+	must(t, err)
+	t.Cleanup(func() { c.Close() })
+	return c, calls
+}
+
+func TestRemoteReadsUseBatches(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := replkvtest.Open(t)
+		ctx := t.Context()
+		c, calls := countedClient(t, replkvtest.ClientConfig(db))
+		s := kv.Sub(c, "tenant/")
+		table := users(s, byTag)
+		age := 0
+		overwrite := func() { fillTeam(t, kv.Sub(db, "tenant/"), age+1) }
+		fillTeam(t, s, age)
+		var keys []string
+		for i := range 2 * teamSize {
+			keys = append(keys, "users/"+teamKey(i))
+		}
+		for name, read := range map[string]func(string){
+			"Find":            func(name string) { wantTeam(t, name, table.Find(ctx, "tag", team), age, overwrite) },
+			"Find with Local": func(name string) { wantTeam(t, name, table.Find(ctx, "tag", team, kv.Local()), age, overwrite) },
+			"Find in a View": func(name string) {
+				must(t, s.View(ctx, func(tx *kv.ReadTx) error {
+					wantTeam(t, name, table.At(tx).Find("tag", team), age, overwrite)
+					return nil
+				}))
+			},
+			"Find in an Update": func(name string) {
+				must(t, errOnly(s.Update(ctx, func(tx *kv.Tx) error {
+					wantTeam(t, name, table.In(tx).Find("tag", team), age, overwrite)
+					return nil
+				})))
+			},
+			"GetMany in a View": func(name string) {
+				must(t, s.View(ctx, func(tx *kv.ReadTx) error {
+					overwrite()
+					items, err := tx.GetMany(keys...)
+					if last := items[keys[teamSize-1]]; len(items) != teamSize || last.ModRevision > tx.Revision() {
+						t.Errorf("%s returned %d items and %+v, want %d from revision %d", name, len(items), last, teamSize, tx.Revision())
+					}
+					return err
+				}))
+			},
+		} {
+			calls.Store(0)
+			read(name)
+			if n := calls.Load(); n > 10 {
+				t.Errorf("%s took %d calls beside a writer, want at most 10", name, n)
+			}
+			age++
+		}
+	})
+}
+
+// These are wrappers that applications may have.
+type (
+	transparent  struct{ kv.KV }
+	dropsContext struct{ kv.KV }
+	getsOneByOne struct{ kv.KV }
+)
+
+func (s dropsContext) GetMany(_ context.Context, keys ...string) (map[string]kv.Item, error) {
+	return s.KV.GetMany(context.Background(), keys...)
+}
+
+func (s getsOneByOne) GetMany(ctx context.Context, keys ...string) (map[string]kv.Item, error) {
+	items := map[string]kv.Item{}
+	for _, key := range keys {
+		item, err := s.Get(ctx, key)
+		if err != nil {
+			return nil, err
+		}
+		items[key] = item
+	}
+	return items, nil
+}
+
+func TestFindNeedsOneQuorumAtMost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const trip = 20 * time.Millisecond
+		c := replkvtest.NewCluster(t, 3)
+		ctx := t.Context()
+		leader := c.Leader()
+		db := c.DB(leader)
+		remote := c.Client(leader)
+		fillTeam(t, db, 0)
+		c.Delay((leader+1)%3, leader, trip)
+		c.Delay((leader+2)%3, leader, trip)
+		for name, s := range map[string]kv.KV{"DB": db, "client": remote, "wrapped DB": transparent{db}, "wrapped client": transparent{remote}} {
+			time.Sleep(time.Second)
+			began := time.Now()
+			wantTeam(t, name, users(s, byTag).Find(ctx, "tag", team), 0, nil)
+			if took := time.Since(began); took > trip*3/2 {
+				t.Errorf("%s: Find took %v, want one round trip of %v", name, took, trip)
+			}
+		}
+
+		c.Partition([]int{leader})
+		time.Sleep(5 * time.Second)
+		for _, s := range []kv.Store{db, remote} {
+			for _, s := range []kv.KV{s, transparent{s}, dropsContext{s}, getsOneByOne{s}} {
+				wantTeam(t, fmt.Sprintf("Local through %T", s), users(s, byTag).Find(ctx, "tag", team, kv.Local()), 0, nil)
+			}
+			wantTeam(t, "a wrapper that adds Local", users(addsLocal{localReads{s}}, byTag).Find(ctx, "tag", team), 0, nil)
+		}
+		c.Heal()
+	})
+}
+
+type addsLocal struct{ localReads }
+
+func (s addsLocal) Get(ctx context.Context, key string, opts ...kv.GetOption) (kv.Item, error) {
+	return s.Store.Get(ctx, key, append(opts, kv.Local())...)
+}
+
+// spying shows each batch to a function.
+type spying struct {
+	kv.KV
+	saw func(ctx context.Context, items map[string]kv.Item)
+}
+
+func (s spying) GetMany(ctx context.Context, keys ...string) (map[string]kv.Item, error) {
+	items, err := s.KV.GetMany(ctx, keys...)
+	if len(keys) > 0 {
+		s.saw(ctx, items)
+	}
+	return items, err
+}
+
+// A wrapper may cache what GetMany returns, or ask another store with the same context.
+func TestWrapperGetsCurrentItems(t *testing.T) {
+	onBoth(t, func(t *testing.T, s kv.KV) {
+		other := replkvtest.Open(t)
+		fillTeam(t, s, 0)
+		batches := 0
+		wrapper := spying{s, func(ctx context.Context, items map[string]kv.Item) {
+			batches++
+			must(t, errOnly(other.GetMany(ctx, "rights")))
+			for key, item := range items {
+				if current, err := s.Get(t.Context(), key); err != nil || current.ModRevision != item.ModRevision {
+					t.Fatalf("the wrapper got %s from revision %d, want %d: %v", key, item.ModRevision, current.ModRevision, err)
+				}
+			}
+		}}
+		wantTeam(t, "Find", users(wrapper, byTag).Find(t.Context(), "tag", team), 0, func() { fillTeam(t, s, 1) })
+		if batches < 2 {
+			t.Errorf("the wrapper saw %d batches, want several", batches)
+		}
+	})
+}
+
+func TestRecordComesOnceForEachValue(t *testing.T) {
+	onBoth(t, func(t *testing.T, s kv.KV) {
+		table := users(s, byTag)
+		put(t, table, "ann", user{Tags: []string{"a", "b", "c"}})
+		put(t, table, "bob", user{Tags: []string{"b"}})
+		wantKeys(t, table.Find(t.Context(), "tag", kv.All()), "ann ann bob ann")
+		must(t, s.View(t.Context(), func(tx *kv.ReadTx) error {
+			wantKeys(t, table.At(tx).Find("tag", kv.All()), "ann ann bob ann")
+			return nil
+		}))
+	})
+}
+
+func TestUpdateDependsOnlyOnWhatItsLoopHasReached(t *testing.T) {
+	onBoth(t, func(t *testing.T, s kv.KV) {
+		fillTeam(t, s, 0)
+		table := users(s, byTag)
+		for changed, want := range map[int]int{1: 2, 2: 1} {
+			runs := 0
+			must(t, errOnly(s.Update(t.Context(), func(tx *kv.Tx) error {
+				runs++
+				for e, err := range table.In(tx).Find("tag", team) {
+					if err != nil || e.Key == teamKey(1) {
+						break
+					}
+				}
+				if runs == 1 { // the row stays as it is
+					must(t, errOnly(s.Set(t.Context(), "users/"+teamKey(changed), []byte(`{"Tags":["team"]}`))))
+				}
+				return tx.Set("result", nil)
+			})))
+			if runs != want {
+				t.Errorf("after a write of record %d, the Update ran %d times, want %d", changed, runs, want)
+			}
+		}
+	})
+}
+
+func TestBatchesOfLargeRecordsAreSmall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const records = 12
+		db := replkvtest.Open(t)
+		for i := range records {
+			put(t, users(db, byTag), teamKey(i), user{Email: strings.Repeat("x", 600<<10), Tags: []string{"team"}})
+		}
+		for name, s := range map[string]kv.KV{"DB": db, "client": replkvtest.Client(t, db)} {
+			before := db.Metrics().Reads
+			for _, err := range users(s, byTag).Find(t.Context(), "tag", team, kv.Local()) {
+				must(t, err)
+				break
+			}
+			if n := db.Metrics().Reads - before; n >= records/2 {
+				t.Errorf("%s: the first of %d large records took %d reads, want fewer than %d", name, records, n, records/2)
+			}
+		}
+	})
+}
+
+func TestFindStopsAtTheRecordThatIsRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const refused = 70
+		db := replkvtest.Open(t)
+		fillTeam(t, db, 0)
+		server := grpc.NewServer(replkv.ServerOptions()...)
+		must(t, db.RegisterClient(server, replkv.Authorize(func(_ context.Context, a kv.Access) error {
+			for _, r := range a.Ranges {
+				if r.Contains("users/" + teamKey(refused)) {
+					return errors.New("that record is private")
+				}
+			}
+			return nil
+		})))
+		l := bufconn.Listen(1 << 20)
+		go server.Serve(l)
+		defer server.Stop()
+		c, _ := countedClient(t, client.Config{Endpoints: []string{"passthrough:///0"}, Insecure: true, DialOptions: []grpc.DialOption{
+			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return l.DialContext(ctx) })}})
+		found := 0
+		var last error
+		for _, last = range users(c, byTag).Find(t.Context(), "tag", team, kv.Local()) {
+			if last == nil {
+				found++
+			}
+		}
+		if found != refused || !errors.Is(last, kv.ErrPermissionDenied) {
+			t.Errorf("Find yielded %d records and then %v, want %d and ErrPermissionDenied", found, last, refused)
+		}
+	})
+}

@@ -1,0 +1,55 @@
+package queue
+
+import (
+	"math"
+	"regexp"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/replkv/replkv/kv"
+)
+
+func TestIDNamesTheFirstKey(t *testing.T) {
+	form := regexp.MustCompile(`^[0-9A-Z]{26}$`)
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(1234567 * time.Nanosecond)
+		for _, delay := range []time.Duration{-time.Hour, 0, 1, time.Millisecond, 90 * time.Minute, math.MaxInt64} {
+			id := newID(delay)
+			p, err := Queue[int]{}.parse(kv.Item{Key: firstKey(id)})
+			if err != nil || p.id != id || !form.MatchString(id) || !periodOf(id).IsZero() {
+				t.Fatalf("delay %v: the ID %q has the key %q, want a key of that ID: %v", delay, id, firstKey(id), err)
+			}
+			late := p.due.Sub(time.Now().Add(max(delay, 0)))
+			switch {
+			case delay <= 0 && (p.state() != Ready || late > 0 || late <= -time.Millisecond):
+				t.Errorf("delay %v: the job is %s and due in %v, want it ready since less than 1 ms", delay, p.state(), late)
+			case delay > 0 && (p.state() != Delayed || late < 0 || late >= time.Millisecond):
+				t.Errorf("delay %v: the job is %s and due %v late, want it delayed and less than 1 ms late", delay, p.state(), late)
+			}
+		}
+	})
+}
+
+func TestJobsKeepTheirOrderWhenTheCounterWraps(t *testing.T) {
+	for _, delay := range []time.Duration{0, time.Second, 1500 * time.Microsecond} {
+		for _, pause := range []time.Duration{0, 70 * time.Microsecond} {
+			synctest.Test(t, func(t *testing.T) {
+				enqueued.mu.Lock()
+				enqueued.counter = counterEnd - 20
+				enqueued.mu.Unlock()
+				previous := ""
+				for range 60 {
+					key := firstKey(newID(delay))
+					if key <= previous {
+						t.Fatalf("delay %v, pause %v: the key %s follows %s, want it to sort later", delay, pause, key, previous)
+					}
+					previous = key
+					time.Sleep(pause)
+				}
+				time.Sleep(time.Second)
+				newID(0) // forgets the wrap, because the next test's clock begins at the same time
+			})
+		}
+	}
+}
