@@ -19,35 +19,21 @@ import (
 // If a key is empty, it returns ErrInvalidArgument and no items.
 func (db *DB) GetMany(ctx context.Context, keys ...string) (map[string]Item, error) {
 	var o kv.ReadOptions
-	hint := readat.For(ctx, db, keys)
-	switch {
-	case len(keys) == 0: // the probe of package readat, which must not need a quorum
-		o.Local = true
-	case hint != nil:
-		o.Local = true
-		o.AtLeast = Revision(hint.Revision)
-		if hint.Exact() {
-			o.Revision = o.AtLeast
-		}
+	if floor := readat.Floor(ctx, keys); floor > 0 {
+		o = kv.ReadOptions{AtLeast: Revision(floor), Local: true}
 	}
 	out := make(map[string]Item, len(keys))
 	var failed error
-	var read, size int
 	err := db.readMany(ctx, keys, o, func(item Item, err error) bool {
 		if err == nil {
 			out[item.Key] = item
 		} else if !errors.Is(err, ErrNotFound) {
 			failed = err
 		}
-		read++
-		size += len(item.Value)
-		return failed == nil && (o.Revision == 0 || size < readat.BatchBytes)
+		return failed == nil
 	})
 	if err = cmp.Or(err, failed); err != nil {
 		return nil, err
-	}
-	if o.Revision > 0 {
-		hint.Done(read)
 	}
 	return out, nil
 }

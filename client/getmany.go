@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"google.golang.org/grpc"
@@ -19,14 +18,15 @@ func (c *Client) GetMany(ctx context.Context, keys ...string) (map[string]kv.Ite
 			return nil, refused("GetMany", err)
 		}
 	}
-	if hint := readat.For(ctx, c, keys); hint != nil {
-		return c.getHinted(ctx, keys, hint)
-	}
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
+	var read *replkvv1.ReadOptions
+	if floor := readat.Floor(ctx, keys); floor > 0 { // an older member ignores this, and is linearizable
+		read = &replkvv1.ReadOptions{AtLeast: floor}
+	}
 	out := make(map[string]kv.Item, len(keys))
 	for len(keys) > 0 {
-		n, _, err := c.getSome(ctx, keys, nil, out)
+		n, err := c.getSome(ctx, keys, read, out)
 		if err != nil {
 			return nil, err
 		}
@@ -35,92 +35,42 @@ func (c *Client) GetMany(ctx context.Context, keys ...string) (map[string]kv.Ite
 	return out, nil
 }
 
-// getHinted is GetMany for package readat.
-func (c *Client) getHinted(ctx context.Context, keys []string, hint *readat.Hint) (map[string]kv.Item, error) {
-	out := map[string]kv.Item{}
-	read := &replkvv1.ReadOptions{AtLeast: hint.Revision}
-	if hint.Exact() {
-		read.Revision = hint.Revision
-	}
-	for len(keys) > 0 {
-		n, applied, err := c.getSome(ctx, keys, &batchOptions{read, hint.QuorumAllowed}, out)
-		if err == nil && n == 0 { // an old member
-			n = 1
-			applied = true
-			err = c.getOne(ctx, keys[0], read, out)
-		}
-		if err != nil {
-			return nil, err
-		}
-		if applied && read.Revision > 0 {
-			hint.Done(n)
-			break
-		}
-		// Done vouches for all items so far, and these were read at a later revision.
-		read.Revision = 0
-		keys = keys[n:]
-	}
-	return out, nil
-}
-
-// getOne adds a key's item to out, if it has one.
-func (c *Client) getOne(ctx context.Context, key string, read *replkvv1.ReadOptions, out map[string]kv.Item) error {
-	item, err := c.Get(ctx, key, kv.AtLeast(kv.Revision(read.AtLeast)), kv.AtRevision(kv.Revision(read.Revision)))
-	if errors.Is(err, kv.ErrNotFound) {
-		return nil
-	}
-	if err == nil {
-		out[key] = item
-	}
-	return err
-}
-
-// batchOptions are the read options of a GetMany. A member before v0.7.0 ignores them, and so needs
-// a quorum. It gets the request only if quorumAllowed is true.
-type batchOptions struct {
-	read          *replkvv1.ReadOptions
-	quorumAllowed bool
-}
-
-// getSome reads as many of the keys as fit into one RPC, and returns how many it has read. That is
-// 0 if the member must not get the request. applied says whether the member has used o, which may
-// be nil.
-func (c *Client) getSome(ctx context.Context, keys []string, o *batchOptions, out map[string]kv.Item) (n int, applied bool, err error) {
-	req, size := &replkvv1.GetManyRequest{}, 0
-	if o != nil {
-		req.Read = o.read
-	}
+// getManyRequest asks for as many of the keys as fit into one RPC.
+func getManyRequest(keys []string, read *replkvv1.ReadOptions) *replkvv1.GetManyRequest {
+	req, size := &replkvv1.GetManyRequest{Read: read}, 0
 	for _, k := range keys[:min(len(keys), maxGets)] {
 		if size += len(k) + 8; size > maxRequestBytes && len(req.Keys) > 0 {
 			break
 		}
 		req.Keys = append(req.Keys, []byte(k))
 	}
+	return req
+}
+
+// getSome reads as many of the keys as fit into one RPC, and returns how many it has read.
+func (c *Client) getSome(ctx context.Context, keys []string, read *replkvv1.ReadOptions, out map[string]kv.Item) (int, error) {
+	req := getManyRequest(keys, read)
 	var res *replkvv1.GetManyResponse
-	var withheld bool
-	err = c.do(ctx, "GetMany", reads, func(ctx context.Context, s services, opts ...grpc.CallOption) (err error) {
-		withheld = o != nil && !o.quorumAllowed && !s.hold.batchesAtRevision.Load()
-		if !withheld {
-			res, err = s.GetMany(ctx, req, opts...)
-		}
+	err := c.do(ctx, "GetMany", reads, func(ctx context.Context, s services, opts ...grpc.CallOption) (err error) {
+		res, err = s.GetMany(ctx, req, opts...)
 		return err
 	})
-	if err != nil || withheld {
-		return 0, false, err
+	if err != nil {
+		return 0, err
 	}
-	n = len(res.GetResults())
+	n := len(res.GetResults())
 	if n == 0 || n > len(req.Keys) {
-		return 0, false, &kv.Error{Op: "GetMany", Outcome: kv.OutcomeNotDone, Err: fmt.Errorf("%w: the response has %d results for %d keys", kv.ErrCorrupt, n, len(req.Keys))}
+		return 0, &kv.Error{Op: "GetMany", Outcome: kv.OutcomeNotDone, Err: fmt.Errorf("%w: the response has %d results for %d keys", kv.ErrCorrupt, n, len(req.Keys))}
 	}
 	for i, r := range res.GetResults() {
 		switch {
 		case len(r.GetError()) > 0:
 			e := restore(r.GetError())
 			e.Op = "GetMany"
-			return 0, false, e
+			return 0, e
 		case r.GetItem() != nil:
 			out[keys[i]] = itemFromProto(r.GetItem(), false)
 		}
 	}
-	return n, res.GetReadApplied(), nil
+	return n, nil
 }

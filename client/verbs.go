@@ -41,6 +41,9 @@ func (c *Client) Get(ctx context.Context, key string, opts ...kv.GetOption) (kv.
 	if sharable(ctx, &o) {
 		return c.reads.get(ctx, key)
 	}
+	if item, answered, err := c.getInLoop(ctx, key, o); answered {
+		return item, err
+	}
 	var res *replkvv1.GetResponse
 	err := c.withReadOptions(ctx, o, func(read *replkvv1.ReadOptions) error {
 		req := &replkvv1.GetRequest{Key: []byte(key), Read: read}

@@ -243,7 +243,9 @@ func (s *indexSearch[T]) markedRows() (rows []Item, marks []string, err error) {
 		records = append(records, s.table.Prefix+mark.Key[len(prefix):])
 	}
 	for keys := range slices.Chunk(records, searchRows) {
-		s.expect(keys)
+		if err := s.fetch(keys); err != nil {
+			return nil, nil, err
+		}
 		for _, key := range keys {
 			item, err := optional(peek(s.tx, key))
 			if err != nil {

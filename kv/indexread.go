@@ -95,7 +95,7 @@ func (t IndexedView[T]) Find(index string, r Range, opts ...ScanOption) iter.Seq
 		o, err := txScanOptions(r, opts)
 		var s *indexSearch[T]
 		if err == nil {
-			s, err = t.indexed.searchIn(t.root.readingAhead(), index, r, o)
+			s, err = t.indexed.searchIn(t.root.forLoop(), index, r, o, nil)
 		}
 		if err == nil {
 			err = s.run(func(e Entry[T], _ string, err error) bool { return yield(e, err) })
@@ -118,7 +118,9 @@ type indexSearch[T any] struct {
 	mayTidy bool
 	limit   int
 	reverse bool
-	expect  func(keys []string) // announces the next Gets of tx
+	root    *ReadTx // the view behind tx, which belongs to this search
+	// prefetch, if it is not nil, makes the next Gets of these keys cheap, apart from those that it returns.
+	prefetch func(keys []string) (left []string, err error)
 }
 
 // search prepares a search outside a transaction.
@@ -137,17 +139,20 @@ func (t IndexedTable[T]) search(ctx context.Context, index string, r Range, opts
 	if o.ReadAt != nil {
 		*o.ReadAt = rev
 	}
+	from := &pinned{s: t.Store, rev: rev}
+	var prefetch func([]string) ([]string, error)
 	linearizable := o.ReadOptions == ReadOptions{}
-	tx := NewReadTx(ctx, &pinned{s: t.Store, rev: rev})
-	tx.ahead = newBatchReader(t.Store, rev, linearizable)
-	s, err := t.searchIn(tx, index, r, o)
+	if linearizable { // GetMany needs a quorum unless its hint arrives
+		prefetch = func(keys []string) ([]string, error) { return from.prefetch(ctx, keys) }
+	}
+	s, err := t.searchIn(NewReadTx(ctx, from), index, r, o, prefetch)
 	if err == nil {
 		s.mayTidy = linearizable
 	}
 	return s, err
 }
 
-func (t IndexedTable[T]) searchIn(root *ReadTx, index string, r Range, o ScanOptions) (*indexSearch[T], error) {
+func (t IndexedTable[T]) searchIn(root *ReadTx, index string, r Range, o ScanOptions, prefetch func([]string) ([]string, error)) (*indexSearch[T], error) {
 	if o.KeysOnly {
 		return nil, invalid("an index does not support KeysOnly, because each record has to be checked")
 	}
@@ -163,7 +168,7 @@ func (t IndexedTable[T]) searchIn(root *ReadTx, index string, r Range, o ScanOpt
 	if err != nil {
 		return nil, err
 	}
-	s := &indexSearch[T]{table: t, tx: tx, list: l, index: x, rows: x.rows(r), limit: o.Limit, reverse: o.Reverse, expect: root.expect}
+	s := &indexSearch[T]{table: t, tx: tx, list: l, index: x, rows: x.rows(r), limit: o.Limit, reverse: o.Reverse, root: root, prefetch: prefetch}
 	if x.lags {
 		s.marked, s.marks, err = s.markedRows()
 	}
@@ -241,8 +246,16 @@ func (s *indexSearch[T]) next(size int) (rows []Item, err error) {
 			keys = append(keys, s.table.Prefix+record)
 		}
 	}
-	s.expect(keys)
-	return rows, nil
+	return rows, s.fetch(keys)
+}
+
+// fetch prepares the next Gets of tx, which are for these keys.
+func (s *indexSearch[T]) fetch(keys []string) (err error) {
+	if s.prefetch != nil && len(keys) > 1 {
+		keys, err = s.prefetch(keys)
+	}
+	s.root.expect(keys)
+	return err
 }
 
 // record returns the record that a row leads to. ok is false if the row is stale. It is true if the record cannot be decoded.

@@ -6,17 +6,40 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+
+	"github.com/replkv/replkv/internal/base/readat"
 )
 
-// pinned is a Snapshot that reads any KV at one revision. Unlike a View, it has no time limit.
+// pinned is a Snapshot that reads any KV at one revision. Unlike a View, it has no time limit, and it
+// can fetch many keys in one round trip.
 type pinned struct {
-	s   KV
-	rev Revision
+	s       KV
+	rev     Revision
+	fetched map[string]Item // the zero Item if the key was not found
 }
 
 func (p *pinned) Revision() Revision { return p.rev }
 
+// prefetch reads the keys with one GetMany, and returns those for which that has not helped.
+func (p *pinned) prefetch(ctx context.Context, keys []string) (left []string, err error) {
+	p.fetched, err = p.s.GetMany(readat.WithFloor(ctx, int64(p.rev), keys), keys...)
+	for _, key := range keys {
+		if !p.isValid(p.fetched[key]) {
+			left = append(left, key)
+		}
+	}
+	return left, err
+}
+
+// isValid reports whether an item from GetMany is also the item at p.rev. GetMany reads a state
+// that includes p.rev, so that is true of an item that has not changed since.
+func (p *pinned) isValid(item Item) bool { return item.Key != "" && item.ModRevision <= p.rev }
+
 func (p *pinned) Get(ctx context.Context, key string) (Item, error) {
+	if item := p.fetched[key]; p.isValid(item) {
+		delete(p.fetched, key) // the item belongs to the caller
+		return item, nil
+	}
 	return p.s.Get(ctx, key, AtLeast(p.rev), AtRevision(p.rev))
 }
 
@@ -29,9 +52,8 @@ func (p *pinned) Scan(ctx context.Context, r Range, o ScanOptions) iter.Seq2[Ite
 // than its revision. It notes any other key, and guesses that it does not exist.
 type guessing struct {
 	pinned
-	fetched map[string]Item // the zero Item if the key was not found
-	missed  []string
-	bytes   int
+	missed []string
+	bytes  int
 
 	scanned Range // by the latest scan that has found a first key
 	first   Item
@@ -48,7 +70,7 @@ func newGuessing(ctx context.Context, s KV, likely []string) (*guessing, error) 
 
 // guessAt is like newGuessing, for a revision that the caller has read.
 func guessAt(s KV, rev Revision, likely []string) *guessing {
-	return &guessing{pinned: pinned{s, rev}, fetched: make(map[string]Item, len(likely)), missed: likely}
+	return &guessing{pinned: pinned{s, rev, make(map[string]Item, len(likely))}, missed: likely}
 }
 
 func (g *guessing) Get(_ context.Context, key string) (Item, error) {

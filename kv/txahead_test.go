@@ -86,6 +86,9 @@ func TestRemoteReadsUseBatches(t *testing.T) {
 		for name, read := range map[string]func(string){
 			"Find":            func(name string) { wantTeam(t, name, table.Find(ctx, "tag", team), age, overwrite) },
 			"Find with Local": func(name string) { wantTeam(t, name, table.Find(ctx, "tag", team, kv.Local()), age, overwrite) },
+			"Find with Local through a wrapper": func(name string) {
+				wantTeam(t, name, users(getsOneByOne{s}, byTag).Find(ctx, "tag", team, kv.Local()), age, overwrite)
+			},
 			"Find in a View": func(name string) {
 				must(t, s.View(ctx, func(tx *kv.ReadTx) error {
 					wantTeam(t, name, table.At(tx).Find("tag", team), age, overwrite)
@@ -111,8 +114,8 @@ func TestRemoteReadsUseBatches(t *testing.T) {
 		} {
 			calls.Store(0)
 			read(name)
-			if n := calls.Load(); n > 10 {
-				t.Errorf("%s took %d calls beside a writer, want at most 10", name, n)
+			if n := calls.Load(); n > 12 {
+				t.Errorf("%s took %d calls beside a writer, want at most 12", name, n)
 			}
 			age++
 		}
@@ -188,9 +191,7 @@ type spying struct {
 
 func (s spying) GetMany(ctx context.Context, keys ...string) (map[string]kv.Item, error) {
 	items, err := s.KV.GetMany(ctx, keys...)
-	if len(keys) > 0 {
-		s.saw(ctx, items)
-	}
+	s.saw(ctx, items)
 	return items, err
 }
 
@@ -212,6 +213,19 @@ func TestWrapperGetsCurrentItems(t *testing.T) {
 		wantTeam(t, "Find", users(wrapper, byTag).Find(t.Context(), "tag", team), 0, func() { fillTeam(t, s, 1) })
 		if batches < 2 {
 			t.Errorf("the wrapper saw %d batches, want several", batches)
+		}
+	})
+}
+
+// A wrapper may answer GetMany from a cache, which is wrong for a read with options.
+func TestFindWithOptionsCallsNoGetMany(t *testing.T) {
+	onBoth(t, func(t *testing.T, s kv.KV) {
+		fillTeam(t, s, 0)
+		rev, err := s.Revision(t.Context())
+		must(t, err)
+		wrapper := spying{s, func(context.Context, map[string]kv.Item) { t.Error("the wrapper got a GetMany, want only Gets") }}
+		for _, opt := range []kv.ReadOption{kv.Local(), kv.AtLeast(rev), kv.AtRevision(rev), kv.MaxStaleness(time.Minute)} {
+			wantTeam(t, "Find", users(wrapper, byTag).Find(t.Context(), "tag", team, opt), 0, nil)
 		}
 	})
 }

@@ -123,8 +123,9 @@ type lookup struct {
 func (l *lookup) run(ctx context.Context) (kv.Item, error) {
 	// Unlike a Get, a Txn is fresh even through a wrapper of the store that adds Local or MaxStaleness.
 	txn := kv.Txn{If: []kv.Compare{kv.Exists(valueKeys + l.id)}}
-	if key := firstKey(l.id); key != "" {
-		txn.Then = []kv.Op{kv.GetOp(kv.Key(key))}
+	first := firstKey(l.id)
+	if first != "" {
+		txn.Then = []kv.Op{kv.GetOp(kv.Key(first))}
 	}
 	now, err := l.keys.Txn(ctx, txn)
 	if err != nil || !now.Succeeded {
@@ -132,7 +133,9 @@ func (l *lookup) run(ctx context.Context) (kv.Item, error) {
 	}
 	l.rev = now.Revision
 	if len(now.Results) > 0 && len(now.Results[0].Items) > 0 {
-		return now.Results[0].Items[0], nil
+		item := now.Results[0].Items[0]
+		item.Key = first // a wrapper that adds a prefix to keys may not remove it from the results of a Txn
+		return item, nil
 	}
 	for _, place := range []func(context.Context) (kv.Item, error){l.followHint, l.dead, l.running} {
 		item, err := place(ctx)
@@ -142,11 +145,7 @@ func (l *lookup) run(ctx context.Context) (kv.Item, error) {
 			return item, err
 		}
 	}
-	// Ready jobs come first, because they are usually few.
-	if item, err := l.search(ctx, readyKeys); err != nil || item.Key != "" {
-		return item, err
-	}
-	return l.search(ctx, delayedKeys)
+	return l.search(ctx, waitingKeys) // a job that has failed is usually among the first
 }
 
 func (l *lookup) followHint(ctx context.Context) (kv.Item, error) {

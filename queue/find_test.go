@@ -1,6 +1,7 @@
 package queue_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc"
+
+	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/concurrency"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/queue"
@@ -181,6 +185,25 @@ func TestSearchFindsOtherJobs(t *testing.T) {
 	})
 }
 
+func TestSearchMeetsFailedJobBeforeBacklog(t *testing.T) {
+	onBoth(t, func(t *testing.T, q jobs) {
+		q.Backoff = func(int) time.Duration { return time.Hour }
+		failed := enqueue(t, q, "failed")
+		stop := work(t, q, 1, func(context.Context, *job) error { return errors.New("later") })
+		wantCounts(t, q, queue.Counts{Delayed: 1})
+		stop()
+		for range 10 {
+			enqueue(t, q, "backlog")
+		}
+		s := &watched{Store: q.Store}
+		q.Store = s
+		must(t, q.Cancel(t.Context(), failed))
+		if n := s.rows.Load(); n != 1 {
+			t.Errorf("Cancel scanned %d rows, want only that of the job", n)
+		}
+	})
+}
+
 func TestConcurrentReschedulesDoNotSearch(t *testing.T) {
 	onBoth(t, func(t *testing.T, q jobs) {
 		id := crowd(t, q, 50)[49]
@@ -300,31 +323,45 @@ func TestLookupOutlivesCompaction(t *testing.T) {
 	})
 }
 
+// shouting changes the values that Get returns, and nothing else.
+type shouting struct{ concurrency.Store }
+
+func (s shouting) Get(ctx context.Context, key string, opts ...kv.GetOption) (kv.Item, error) {
+	item, err := s.Store.Get(ctx, key, opts...)
+	item.Value = bytes.ToUpper(item.Value)
+	return item, err
+}
+
 func TestJobsReadsOneRevisionInBatches(t *testing.T) {
-	onBoth(t, func(t *testing.T, q jobs) {
+	synctest.Test(t, func(t *testing.T) {
 		const total = 400
-		ids := crowd(t, q, total)
-		var gets atomic.Int64
-		counted := jobs{Prefix: q.Prefix, Store: &watched{Store: q.Store, read: func(string) error { gets.Add(1); return nil }}}
-		if n := len(values(t, counted, queue.Delayed)); n != total || gets.Load() > 1 {
-			t.Errorf("Jobs yielded %d jobs with %d Gets and Scans, want %d with one Scan", n, gets.Load(), total)
+		db := replkvtest.Open(t)
+		var calls atomic.Int64
+		cfg := replkvtest.ClientConfig(db)
+		cfg.DialOptions = append(cfg.DialOptions, grpc.WithChainUnaryInterceptor(
+			func(ctx context.Context, method string, req, res any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+				calls.Add(1)
+				return invoke(ctx, method, req, res, conn, opts...)
+			}))
+		remote, err := client.Dial(cfg)
+		must(t, err)
+		defer remote.Close()
+		owner := jobs{Store: db, Prefix: "tenant/q/"}
+		ids := crowd(t, owner, total)
+		q := jobs{Store: shouting{kv.SubStore(remote, "tenant/")}, Prefix: "q/"}
+		n := 0
+		for j, err := range q.Jobs(t.Context(), queue.Delayed) {
+			if want := fmt.Sprint("REMINDER ", n); err != nil || j.Err != nil || j.Value != want || j.ID != ids[n] {
+				t.Fatalf("job %d is %+v, %v; want %q with the ID %s", n, j, err, want, ids[n])
+			}
+			if n == 0 {
+				_, err := owner.Purge(t.Context(), queue.Delayed)
+				must(t, err)
+			}
+			n++
 		}
-		for _, q := range []jobs{q, counted} {
-			n := 0
-			for j, err := range q.Jobs(t.Context(), queue.Delayed) {
-				if want := fmt.Sprint("reminder ", n); err != nil || j.Err != nil || j.Value != want || j.ID != ids[n] {
-					t.Fatalf("job %d is %+v, %v; want %q with the ID %s", n, j, err, want, ids[n])
-				}
-				if n == 0 {
-					_, err := q.Purge(t.Context(), queue.Delayed)
-					must(t, err)
-				}
-				n++
-			}
-			if n != total {
-				t.Errorf("Jobs yielded %d jobs although the loop purged them, want all %d", n, total)
-			}
-			ids = crowd(t, q, total)
+		if n != total || calls.Load() > 6 {
+			t.Errorf("Jobs yielded %d jobs with %d calls beside a Purge, want %d with at most 6", n, calls.Load(), total)
 		}
 	})
 }

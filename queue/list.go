@@ -54,11 +54,17 @@ func (q Queue[T]) Jobs(ctx context.Context, s State) iter.Seq2[Info[T], error] {
 			yield(Info[T]{}, err)
 			return
 		}
-		values := q.valueReader(rev)
+		var loop readat.Loop
+		inLoop := loop.Context(ctx)
 		for rows, err := range q.rowsAt(ctx, ranges, rev) {
-			values.Expect(q.valueKeysOf(rows))
+			loop.Expect(valueKeysOf(rows))
 			for _, row := range rows {
-				job, err := q.listed(ctx, values, row, rev)
+				var job Info[T]
+				p, err := q.parse(row)
+				if err == nil {
+					loop.Reach(valueKeys + p.id)
+					job, err = q.info(inLoop, p, rev)
+				}
 				if !yield(job, err) || err != nil {
 					return
 				}
@@ -70,8 +76,8 @@ func (q Queue[T]) Jobs(ctx context.Context, s State) iter.Seq2[Info[T], error] {
 	}
 }
 
-// Jobs reads the values of firstRows jobs together, and then of four times as many, up to maxRows.
-// So a loop that ends early has read little more than it took.
+// A remote client reads the values of firstRows jobs together, and then of four times as many, up to
+// maxRows. So a loop that ends early has read little more than it took.
 const (
 	firstRows = 16
 	maxRows   = 256
@@ -103,39 +109,12 @@ func (q Queue[T]) rowsAt(ctx context.Context, ranges []kv.Range, rev kv.Revision
 	}
 }
 
-// valueReader returns a reader for keys that include the queue's Prefix.
-func (q Queue[T]) valueReader(rev kv.Revision) *readat.Reader[kv.Item] {
-	return readat.NewReader(readat.Source[kv.Item]{
-		Store:    q.Store,
-		Root:     q.Store,
-		Revision: int64(rev),
-		Describe: func(item kv.Item) (int64, int) { return int64(item.ModRevision), len(item.Value) },
-	})
-}
-
-func (q Queue[T]) valueKeysOf(rows []kv.Item) []string {
+func valueKeysOf(rows []kv.Item) []string {
 	keys := make([]string, len(rows))
 	for i, row := range rows {
-		keys[i] = q.Prefix + valueKeys + idIn(row.Key)
+		keys[i] = valueKeys + idIn(row.Key)
 	}
 	return keys
-}
-
-// listed describes the job that has the moving key row.
-func (q Queue[T]) listed(ctx context.Context, values *readat.Reader[kv.Item], row kv.Item, rev kv.Revision) (Info[T], error) {
-	p, err := q.parse(row)
-	if err != nil {
-		return Info[T]{}, err
-	}
-	raw, known, err := values.Take(ctx, q.Prefix+valueKeys+p.id)
-	switch {
-	case err != nil:
-		return Info[T]{}, err
-	case !known || raw.Key == "":
-		return q.info(ctx, p, rev)
-	}
-	raw.Key = valueKeys + p.id
-	return q.describe(p, raw, nil), nil
 }
 
 // info reads the value of a job, and describes the job.
@@ -144,11 +123,6 @@ func (q Queue[T]) info(ctx context.Context, p position, rev kv.Revision) (Info[T
 	if err != nil && !errors.Is(err, kv.ErrNotFound) {
 		return Info[T]{}, err
 	}
-	return q.describe(p, raw, err), nil
-}
-
-// describe takes the results of the Get of a job's value.
-func (q Queue[T]) describe(p position, raw kv.Item, missing error) Info[T] {
-	e, err := q.values().Decode(raw, missing)
-	return Info[T]{p.id, e.Value, p.due, p.Attempts, p.Error, err}
+	e, err := q.values().Decode(raw, err)
+	return Info[T]{p.id, e.Value, p.due, p.Attempts, p.Error, err}, nil
 }

@@ -19,14 +19,6 @@ type owned struct {
 // ExplainEnd is for the reads and writes of a Tx whose context is done.
 func (o owned) ExplainEnd(err error) error { return o.reruns.explain(err) }
 
-// Remote returns the client that the snapshot reads through, or nil if its reads take no round trip.
-func (o owned) Remote() kv.KV {
-	if IsClient(o.owner) {
-		return o.owner
-	}
-	return nil
-}
-
 // Serves is described at kv.Snapshot. A client does not know its cluster, so it is taken to have the right one.
 func (o owned) Serves(s kv.KV) (yes, known bool) {
 	if s == o.owner {
