@@ -17,14 +17,11 @@ type finder struct {
 	onBatch func()              // may be nil
 
 	reported map[string]bool // the prefixes that onQueue has got
-	// certain has the prefixes with a waiting job. Unlike "values/" and an ID, such a key is
-	// unlikely to be an application's own.
-	certain map[string]bool
 }
 
 // run searches the keys with the given prefixes, which must not overlap.
 func (f *finder) run(ctx context.Context, prefixes ...string) error {
-	f.reported, f.certain = map[string]bool{}, map[string]bool{}
+	f.reported = map[string]bool{}
 	return walkTopFirst(ctx, f.store, prefixes, func(batch []kv.Item) (skip string, err error) {
 		for _, item := range batch {
 			f.noteQueue(item.Key)
@@ -35,13 +32,15 @@ func (f *finder) run(ctx context.Context, prefixes ...string) error {
 		if f.onBatch != nil {
 			f.onBatch()
 		}
-		if len(batch) < batchKeys {
-			return "", nil
+		// A table may be among the jobs of a queue, and a queue may be among the rows of an index.
+		switch {
+		case len(batch) < batchKeys:
+		case f.onIndex == nil:
+			return f.similarJobs(batch[len(batch)-1].Key), nil
+		case f.onQueue == nil:
+			return f.rowsAround(ctx, sharedPrefix(batch), prefixes)
 		}
-		if jobs := f.similarJobs(batch[len(batch)-1].Key); jobs != "" {
-			return jobs, nil
-		}
-		return f.rowsAround(ctx, sharedPrefix(batch), prefixes)
+		return "", nil
 	})
 }
 
@@ -49,9 +48,6 @@ func (f *finder) noteQueue(key string) {
 	prefix, kind := splitQueueKey(key)
 	if prefix == "" || kind == hintKeys || !strings.HasPrefix(key, f.prefix) {
 		return
-	}
-	if kind == readyKeys || kind == delayedKeys {
-		f.certain[prefix] = true
 	}
 	if f.onQueue != nil && !f.reported[prefix] {
 		f.reported[prefix] = true
@@ -76,8 +72,7 @@ func (f *finder) noteIndexes(ctx context.Context, item kv.Item) error {
 // The walk must skip no more than that, because another queue may be below the same prefix.
 func (f *finder) similarJobs(key string) string {
 	prefix, kind := splitQueueKey(key)
-	known := f.certain[prefix] || (f.onIndex == nil && f.reported[prefix])
-	if !known || kind == runningKeys || kind == workerKeys {
+	if !f.reported[prefix] || kind == runningKeys || kind == workerKeys || kind == hintKeys {
 		return ""
 	}
 	return key[:len(prefix)+len(kind)+1]

@@ -172,16 +172,51 @@ func TestSearchBeginsWithTopFolders(t *testing.T) {
 			t.Errorf("a search that timed out has returned %+v, %v; want %+v, two indexes, and an incomplete result", found, err, want)
 		}
 
-		s := &slowStore{Store: db}
-		found, err = search.Run(t.Context(), s)
+		found, err = search.Run(t.Context(), db)
 		all := []string{"large/", "maps/deep/", "messages/", "users/ email", "users/ team"}
 		if !slices.Equal(namesOf(found), all) || !found.Complete || err != nil {
 			t.Errorf("a search without a deadline has returned %+v, %v; want %q, and a complete result", found, err, all)
 		}
-		if s.keys > 18_000 {
-			t.Errorf("the search has read %d keys, want at most 18,000 of 24,000, without most jobs and index rows", s.keys)
+
+		for skipped, search := range map[string]Search{"jobs": {Queues: true}, "index rows": {Indexes: true}} {
+			s := &slowStore{Store: db}
+			_, err := search.Run(t.Context(), s)
+			must(t, err)
+			if s.keys > 21_000 {
+				t.Errorf("the search has read %d keys, want at most 21,000 of 24,000, without most %s", s.keys, skipped)
+			}
 		}
 	})
+}
+
+// TestSearchLooksBelowOtherLayers checks that the result does not depend on how many jobs, hints or
+// index rows precede a queue or a table.
+func TestSearchLooksBelowOtherLayers(t *testing.T) {
+	db := replkvtest.Open(t)
+	addJob(t, db, "q/")
+	fill(t, db, "q/moved/W%025d", 5000)
+	addJob(t, db, "q/moved/Warehouse/")
+	fill(t, db, "q/values/R%025d", 5000)
+	addTable(t, kv.Sub(db, "q/values/Reports/"), "t/", "inner")
+	addTable(t, db, "t/", "outer")
+	fill(t, db, "_index/t/rows/outer/%d", 5000)
+	addJob(t, db, "_index/t/rows/repairs/")
+
+	queues := []string{"_index/t/rows/repairs/", "q/", "q/moved/Warehouse/"}
+	indexes := []string{"t/ outer", "q/values/Reports/t/ inner"}
+	for _, c := range []struct {
+		search Search
+		want   []string
+	}{
+		{Search{Queues: true}, queues},
+		{Search{Indexes: true}, indexes},
+		{Search{Queues: true, Indexes: true}, slices.Concat(queues, indexes)},
+	} {
+		found, err := c.search.Run(t.Context(), db)
+		if got := namesOf(found); !slices.Equal(got, c.want) || err != nil {
+			t.Errorf("%+v has found %q, %v; want %q", c.search, got, err, c.want)
+		}
+	}
 }
 
 func TestIndexesAreCompleteAndInOrder(t *testing.T) {
