@@ -78,7 +78,7 @@ func (f *finder) similarJobs(key string) string {
 	return key[:len(prefix)+len(kind)+1]
 }
 
-// rowsAround returns the prefix of a table's index rows if folder is among them, and otherwise "".
+// rowsAround returns the prefix of an index's rows if folder is among them, and otherwise "".
 // It reads no key outside the searched prefixes, because the caller may lack the right to do so.
 func (f *finder) rowsAround(ctx context.Context, folder string, searched []string) (string, error) {
 	for end := range len(folder) {
@@ -87,8 +87,14 @@ func (f *finder) rowsAround(ctx context.Context, folder string, searched []strin
 		if !strings.HasPrefix(folder[end:], rowKeys) || !slices.ContainsFunc(searched, inside) {
 			continue
 		}
-		if listed, err := Listed(ctx, f.store, indexPrefix); err != nil || len(listed) > 0 {
-			return indexPrefix + rowKeys, err
+		listed, err := Listed(ctx, f.store, indexPrefix)
+		if err != nil {
+			return "", err
+		}
+		for _, x := range listed {
+			if rows := indexPrefix + rowKeys + x.Name + "/"; strings.HasPrefix(folder, rows) {
+				return rows, nil
+			}
 		}
 	}
 	return "", nil

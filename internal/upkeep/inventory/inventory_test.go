@@ -236,3 +236,18 @@ func TestIndexesAreCompleteAndInOrder(t *testing.T) {
 		t.Errorf("the last progress report has %q, want all of %q", progress, want)
 	}
 }
+
+// TestTableNamedRows checks that the search skips only the rows of the listed indexes. The list of
+// the table "sheets/rows/" is in the folder that holds the index rows of the table "sheets/".
+func TestTableNamedRows(t *testing.T) {
+	db := replkvtest.Open(t)
+	addTable(t, db, "sheets/", "author")
+	fill(t, db, "_index/sheets/rows/author/%d", 2500)
+	addTable(t, db, "sheets/meta/", "tag")
+	addTable(t, db, "sheets/rows/", "number")
+	found, err := Search{Indexes: true}.Run(t.Context(), db)
+	want := []string{"sheets/ author", "sheets/meta/ tag", "sheets/rows/ number"}
+	if got := namesOf(found); !slices.Equal(got, want) || err != nil {
+		t.Errorf("the indexes are %q, %v; want %q", got, err, want)
+	}
+}
