@@ -112,7 +112,7 @@ func TestSplitQueueKey(t *testing.T) {
 		"sessions/" + someWorker:                      "",
 		someID:                                        "",
 	} {
-		for _, queue := range []string{"", "q", "values/\xff/"} {
+		for _, queue := range []string{"", "q", "values/\xff/", "hosts/0123456789ab"} {
 			prefix, kind := splitQueueKey(queue + rest)
 			if kind != want || (kind != "" && prefix != queue) {
 				t.Errorf("splitQueueKey(%q) = %q, %q; want %q, %q", queue+rest, prefix, kind, queue, want)

@@ -39,7 +39,8 @@ func splitQueueKey(key string) (prefix, kind string) {
 		return "", ""
 	}
 	parent := strings.TrimSuffix(folder, "/")
-	if above, ok := cutName(parent, workerLength, inWorker); ok {
+	// A queue's prefix and "dead" can together look like the name of a worker.
+	if above, ok := cutName(parent, workerLength, inWorker); ok && strings.HasSuffix(above, runningKeys) {
 		return cutKind(above, runningKeys)
 	}
 	if above, ok := cutName(parent, stampLength, inStamp); ok {
