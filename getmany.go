@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/replkv/replkv/internal/base/readat"
@@ -18,13 +17,9 @@ import (
 //
 // If a key is empty, it returns ErrInvalidArgument and no items.
 func (db *DB) GetMany(ctx context.Context, keys ...string) (map[string]Item, error) {
-	var o kv.ReadOptions
-	if floor := readat.Floor(ctx, keys); floor > 0 {
-		o = kv.ReadOptions{AtLeast: Revision(floor), Local: true}
-	}
 	out := make(map[string]Item, len(keys))
 	var failed error
-	err := db.readMany(ctx, keys, o, func(item Item, err error) bool {
+	err := db.readMany(ctx, keys, kv.ReadOptions{}, func(item Item, err error) bool {
 		if err == nil {
 			out[item.Key] = item
 		} else if !errors.Is(err, ErrNotFound) {
@@ -46,14 +41,16 @@ func (db *DB) readMany(ctx context.Context, keys []string, o kv.ReadOptions, fn 
 	}
 	var reads uint64
 	defer func() { db.counts.reads.Add(reads) }()
-	var ahead []Item // of the next keys; the zero Item if there is none
-	for i, key := range keys {
+	var loop readat.Loop
+	loop.Expect(keys)
+	for _, key := range keys {
+		loop.Reach(key)
 		var item Item
-		var err error
-		if len(ahead) == 0 {
-			item, ahead, err = db.getAndReadAhead(ctx, key, keys[i+1:], o.Revision)
-		} else if item, ahead = ahead[0], ahead[1:]; item.Key == "" {
-			err = db.readError("Get", ErrNotFound)
+		err := write.CheckKey(key)
+		if err != nil {
+			err = db.calls.Wrap("Get", OutcomeNotDone, err)
+		} else {
+			item, err = db.getInLoop(ctx, &loop, key, o.Revision)
 		}
 		reads++
 		if !fn(item, err) {
@@ -63,32 +60,29 @@ func (db *DB) readMany(ctx context.Context, keys []string, o kv.ReadOptions, fn 
 	return nil
 }
 
-// These limit what is read from the disk with one hand-over to another goroutine. The time is
-// short, because RequestTimeout applies to each key.
-const (
-	handOverKeys = 32
-	handOverTime = time.Millisecond
-)
-
-// getAndReadAhead is like getLocal. If key is not in memory, it also returns the items of some of
-// the next keys, which saves their hand-overs. It leaves a key that fails to a later call.
-func (db *DB) getAndReadAhead(ctx context.Context, key string, next []string, rev Revision) (item Item, ahead []Item, err error) {
-	if err := write.CheckKey(key); err != nil {
-		return Item{}, nil, db.calls.Wrap("Get", OutcomeNotDone, err)
-	}
+// getInLoop is like getLocal. If key is not in memory, it also reads the loop's next keys, which
+// saves their hand-overs to another goroutine.
+func (db *DB) getInLoop(ctx context.Context, loop *readat.Loop, key string, rev Revision) (Item, error) {
 	if item, answered, err := db.getCached(key, rev); answered {
-		return item, nil, err
+		return item, err
 	}
-	keys := slices.Concat([]string{key}, next[:min(len(next), handOverKeys-1)]) // see fromDisk
-	items, err := fromState(ctx, db, "Get", func() ([]Item, error) { return db.readFirst(keys, rev) }, nil)
-	if err != nil {
-		return Item{}, nil, err
+	item, ok, err := readat.Get(loop, readat.Source{Store: db, Revision: int64(rev)}, key, func(keys []string) ([]Item, error) {
+		return fromState(ctx, db, "Get", func() ([]Item, error) { return db.readFirst(keys, rev) }, nil)
+	})
+	switch {
+	case err != nil:
+		return Item{}, err
+	case !ok:
+		return db.getLocal(ctx, key, rev)
+	case item.Key == "":
+		return Item{}, db.readError("Get", ErrNotFound)
 	}
-	if items[0].Key == "" {
-		err = db.readError("Get", ErrNotFound)
-	}
-	return items[0], items[1:], err
+	return item, nil
 }
+
+// handOverTime limits how long readFirst goes on. It is short, because RequestTimeout applies to
+// each key.
+const handOverTime = time.Millisecond
 
 // readFirst returns the items of the first keys, with the zero Item for a key that does not exist.
 // It returns an error only for the first key.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/base/readat"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/timeouts"
@@ -126,6 +127,12 @@ func (db *DB) Get(ctx context.Context, key string, opts ...GetOption) (Item, err
 		return Item{}, err
 	}
 	db.counts.reads.Add(1)
+	if o.Revision > 0 {
+		if loop := readat.LoopOf(ctx); loop != nil {
+			loop.Accept(key)
+			return db.getInLoop(ctx, loop, key, o.Revision)
+		}
+	}
 	return db.getLocal(ctx, key, o.Revision)
 }
 

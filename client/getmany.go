@@ -7,7 +7,6 @@ import (
 	"google.golang.org/grpc"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/readat"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -20,13 +19,9 @@ func (c *Client) GetMany(ctx context.Context, keys ...string) (map[string]kv.Ite
 	}
 	ctx, cancel := c.deadline(ctx)
 	defer cancel()
-	var read *replkvv1.ReadOptions
-	if floor := readat.Floor(ctx, keys); floor > 0 { // an older member ignores this, and is linearizable
-		read = &replkvv1.ReadOptions{AtLeast: floor}
-	}
 	out := make(map[string]kv.Item, len(keys))
 	for len(keys) > 0 {
-		n, err := c.getSome(ctx, keys, read, out)
+		n, err := c.getSome(ctx, keys, out)
 		if err != nil {
 			return nil, err
 		}
@@ -36,8 +31,8 @@ func (c *Client) GetMany(ctx context.Context, keys ...string) (map[string]kv.Ite
 }
 
 // getManyRequest asks for as many of the keys as fit into one RPC.
-func getManyRequest(keys []string, read *replkvv1.ReadOptions) *replkvv1.GetManyRequest {
-	req, size := &replkvv1.GetManyRequest{Read: read}, 0
+func getManyRequest(keys []string) *replkvv1.GetManyRequest {
+	req, size := &replkvv1.GetManyRequest{}, 0
 	for _, k := range keys[:min(len(keys), maxGets)] {
 		if size += len(k) + 8; size > maxRequestBytes && len(req.Keys) > 0 {
 			break
@@ -48,8 +43,8 @@ func getManyRequest(keys []string, read *replkvv1.ReadOptions) *replkvv1.GetMany
 }
 
 // getSome reads as many of the keys as fit into one RPC, and returns how many it has read.
-func (c *Client) getSome(ctx context.Context, keys []string, read *replkvv1.ReadOptions, out map[string]kv.Item) (int, error) {
-	req := getManyRequest(keys, read)
+func (c *Client) getSome(ctx context.Context, keys []string, out map[string]kv.Item) (int, error) {
+	req := getManyRequest(keys)
 	var res *replkvv1.GetManyResponse
 	err := c.do(ctx, "GetMany", reads, func(ctx context.Context, s services, opts ...grpc.CallOption) (err error) {
 		res, err = s.GetMany(ctx, req, opts...)

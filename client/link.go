@@ -24,9 +24,9 @@ type link struct {
 	conn *grpc.ClientConn
 	rpc  services
 	why  atomic.Pointer[errUnreachable] // why the latest connection attempt failed
-	// batchesAtRevision is true if the latest member that has told a revision on this link accepts
-	// read options in a GetMany.
-	batchesAtRevision atomic.Bool
+	// batchOptions says whether the latest member that has told a revision on this link accepts read
+	// options in a GetMany. It is nil if none has.
+	batchOptions atomic.Pointer[bool]
 
 	// endpoint.mu protects these.
 	calls, streams int  // that hold it
@@ -118,7 +118,13 @@ func (l *link) works(ctx context.Context, patience time.Duration) bool {
 func (l *link) revision(ctx context.Context, req *replkvv1.RevisionRequest, opts ...grpc.CallOption) (*replkvv1.RevisionResponse, error) {
 	res, err := l.rpc.Revision(ctx, req, opts...)
 	if err == nil {
-		l.batchesAtRevision.Store(res.GetGetManyHasRead())
+		l.batchOptions.Store(new(res.GetGetManyHasRead()))
 	}
 	return res, err
+}
+
+// ignoresBatchOptions reports whether the link is known to lead to a member before v0.7.0.
+func (l *link) ignoresBatchOptions() bool {
+	accepts := l.batchOptions.Load()
+	return accepts != nil && !*accepts
 }

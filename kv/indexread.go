@@ -119,8 +119,9 @@ type indexSearch[T any] struct {
 	limit   int
 	reverse bool
 	root    *ReadTx // the view behind tx, which belongs to this search
-	// prefetch, if it is not nil, makes the next Gets of these keys cheap, apart from those that it returns.
-	prefetch func(keys []string) (left []string, err error)
+	// prefetch, if it is not nil, reads these keys at once. Their Gets then work even if a slow loop
+	// has outlasted the history.
+	prefetch func(keys []string) error
 }
 
 // search prepares a search outside a transaction.
@@ -140,19 +141,21 @@ func (t IndexedTable[T]) search(ctx context.Context, index string, r Range, opts
 		*o.ReadAt = rev
 	}
 	from := &pinned{s: t.Store, rev: rev}
-	var prefetch func([]string) ([]string, error)
+	tx := NewReadTx(ctx, from)
+	var prefetch func([]string) error
 	linearizable := o.ReadOptions == ReadOptions{}
-	if linearizable { // GetMany needs a quorum unless its hint arrives
-		prefetch = func(keys []string) ([]string, error) { return from.prefetch(ctx, keys) }
+	if linearizable && o.Limit != 1 { // prefetch may need a quorum
+		prefetch = func(keys []string) error { return from.prefetch(tx, keys) }
+		tx.expect([]string{t.listKey()}) // this Get shows whether the store reads ahead
 	}
-	s, err := t.searchIn(NewReadTx(ctx, from), index, r, o, prefetch)
+	s, err := t.searchIn(tx, index, r, o, prefetch)
 	if err == nil {
 		s.mayTidy = linearizable
 	}
 	return s, err
 }
 
-func (t IndexedTable[T]) searchIn(root *ReadTx, index string, r Range, o ScanOptions, prefetch func([]string) ([]string, error)) (*indexSearch[T], error) {
+func (t IndexedTable[T]) searchIn(root *ReadTx, index string, r Range, o ScanOptions, prefetch func([]string) error) (*indexSearch[T], error) {
 	if o.KeysOnly {
 		return nil, invalid("an index does not support KeysOnly, because each record has to be checked")
 	}
@@ -250,12 +253,15 @@ func (s *indexSearch[T]) next(size int) (rows []Item, err error) {
 }
 
 // fetch prepares the next Gets of tx, which are for these keys.
-func (s *indexSearch[T]) fetch(keys []string) (err error) {
-	if s.prefetch != nil && len(keys) > 1 {
-		keys, err = s.prefetch(keys)
+func (s *indexSearch[T]) fetch(keys []string) error {
+	switch {
+	case len(keys) < 2:
+	case s.prefetch != nil:
+		return s.prefetch(keys)
+	default:
+		s.root.expect(keys)
 	}
-	s.root.expect(keys)
-	return err
+	return nil
 }
 
 // record returns the record that a row leads to. ok is false if the row is stale. It is true if the record cannot be decoded.

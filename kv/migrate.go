@@ -159,7 +159,7 @@ func (m *migration[T]) step(ctx context.Context, items []Item, rev Revision) err
 
 // together migrates all items or none.
 func (m *migration[T]) together(ctx context.Context, items []Item, rev Revision, reached string) error {
-	g := &guessing{pinned: pinned{m.records.Store, rev, make(map[string]Item, len(items))}, missed: m.target.shared}
+	g := &guessing{pinned: pinned{s: m.records.Store, rev: rev, fetched: make(map[string]Item, len(items))}, missed: m.target.shared}
 	for _, item := range items {
 		g.fetched[item.Key] = item
 	}

@@ -1,13 +1,12 @@
 package kv
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"iter"
 	"slices"
-
-	"github.com/replkv/replkv/internal/base/readat"
 )
 
 // pinned is a Snapshot that reads any KV at one revision. Unlike a View, it has no time limit, and it
@@ -16,31 +15,40 @@ type pinned struct {
 	s       KV
 	rev     Revision
 	fetched map[string]Item // the zero Item if the key was not found
+	at      []GetOption     // set by the first Get, so that the others allocate no options
 }
 
 func (p *pinned) Revision() Revision { return p.rev }
 
-// prefetch reads the keys with one GetMany, and returns those for which that has not helped.
-func (p *pinned) prefetch(ctx context.Context, keys []string) (left []string, err error) {
-	p.fetched, err = p.s.GetMany(readat.WithFloor(ctx, int64(p.rev), keys), keys...)
-	for _, key := range keys {
-		if !p.isValid(p.fetched[key]) {
-			left = append(left, key)
-		}
-	}
-	return left, err
-}
-
-// isValid reports whether an item from GetMany is also the item at p.rev. GetMany reads a state
-// that includes p.rev, so that is true of an item that has not changed since.
-func (p *pinned) isValid(item Item) bool { return item.Key != "" && item.ModRevision <= p.rev }
-
 func (p *pinned) Get(ctx context.Context, key string) (Item, error) {
-	if item := p.fetched[key]; p.isValid(item) {
-		delete(p.fetched, key) // the item belongs to the caller
+	// GetMany reads the newest state. An item that has not changed since p.rev is also the item at p.rev.
+	if item := p.fetched[key]; item.Key != "" && item.ModRevision <= p.rev {
+		item.Value = bytes.Clone(item.Value) // a record with several values in an index is read again
 		return item, nil
 	}
-	return p.s.Get(ctx, key, AtLeast(p.rev), AtRevision(p.rev))
+	if p.at == nil {
+		p.at = []GetOption{AtLeast(p.rev), AtRevision(p.rev)}
+	}
+	return p.s.Get(ctx, key, p.at...)
+}
+
+// prefetch reads the keys for the next Gets. tx reads from p, and belongs to one loop. If the store
+// does not read ahead, prefetch uses a GetMany, which needs a quorum.
+func (p *pinned) prefetch(tx *ReadTx, keys []string) (err error) {
+	if !tx.storeReadsAhead() {
+		p.fetched, err = p.s.GetMany(tx.ctx, keys...)
+		return err
+	}
+	p.fetched = nil
+	fetched := make(map[string]Item, len(keys))
+	tx.expect(keys)
+	for _, key := range keys {
+		if fetched[key], err = optional(tx.Get(key)); err != nil {
+			return err
+		}
+	}
+	p.fetched = fetched
+	return nil
 }
 
 func (p *pinned) Scan(ctx context.Context, r Range, o ScanOptions) iter.Seq2[Item, error] {
@@ -70,7 +78,7 @@ func newGuessing(ctx context.Context, s KV, likely []string) (*guessing, error) 
 
 // guessAt is like newGuessing, for a revision that the caller has read.
 func guessAt(s KV, rev Revision, likely []string) *guessing {
-	return &guessing{pinned: pinned{s, rev, make(map[string]Item, len(likely))}, missed: likely}
+	return &guessing{pinned: pinned{s: s, rev: rev, fetched: make(map[string]Item, len(likely))}, missed: likely}
 }
 
 func (g *guessing) Get(_ context.Context, key string) (Item, error) {

@@ -25,14 +25,15 @@ func (t *ReadTx) forLoop() *ReadTx {
 // expect announces the keys of the next Gets. t must belong to one loop.
 func (t *ReadTx) expect(keys []string) {
 	if t.loop == nil {
-		if len(keys) < 2 {
-			return
-		}
 		t.loop = new(txLoop)
 		t.loop.ctx = t.loop.Context(t.ctx)
 	}
 	t.loop.Expect(keys)
 }
+
+// storeReadsAhead reports whether the latest Get of an announced key has arrived at a store that
+// reads ahead. A member before v0.7.0 does not, nor does an application's own KV.
+func (t *ReadTx) storeReadsAhead() bool { return t.loop != nil && t.loop.Accepted() }
 
 // contextOfGet returns the context in which to get key from the snapshot.
 func (t *ReadTx) contextOfGet(key string) context.Context {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 	"net"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/replkv/replkv"
@@ -114,8 +116,8 @@ func TestRemoteReadsUseBatches(t *testing.T) {
 		} {
 			calls.Store(0)
 			read(name)
-			if n := calls.Load(); n > 12 {
-				t.Errorf("%s took %d calls beside a writer, want at most 12", name, n)
+			if n := calls.Load(); n > 10 {
+				t.Errorf("%s took %d calls beside a writer, want at most 10", name, n)
 			}
 			age++
 		}
@@ -183,49 +185,96 @@ func (s addsLocal) Get(ctx context.Context, key string, opts ...kv.GetOption) (k
 	return s.Store.Get(ctx, key, append(opts, kv.Local())...)
 }
 
-// spying shows each batch to a function.
-type spying struct {
+// cachesGetMany stands for a wrapper that takes the items of a GetMany for the current ones.
+type cachesGetMany struct {
 	kv.KV
-	saw func(ctx context.Context, items map[string]kv.Item)
+	t *testing.T
 }
 
-func (s spying) GetMany(ctx context.Context, keys ...string) (map[string]kv.Item, error) {
-	items, err := s.KV.GetMany(ctx, keys...)
-	s.saw(ctx, items)
-	return items, err
+func (s cachesGetMany) GetMany(ctx context.Context, keys ...string) (map[string]kv.Item, error) {
+	s.t.Error("the wrapper got a GetMany, want Gets whose options show the revision")
+	return s.KV.GetMany(ctx, keys...)
 }
 
-// A wrapper may cache what GetMany returns, or ask another store with the same context.
-func TestWrapperGetsCurrentItems(t *testing.T) {
-	onBoth(t, func(t *testing.T, s kv.KV) {
-		other := replkvtest.Open(t)
-		fillTeam(t, s, 0)
-		batches := 0
-		wrapper := spying{s, func(ctx context.Context, items map[string]kv.Item) {
-			batches++
-			must(t, errOnly(other.GetMany(ctx, "rights")))
-			for key, item := range items {
-				if current, err := s.Get(t.Context(), key); err != nil || current.ModRevision != item.ModRevision {
-					t.Fatalf("the wrapper got %s from revision %d, want %d: %v", key, item.ModRevision, current.ModRevision, err)
-				}
-			}
-		}}
-		wantTeam(t, "Find", users(wrapper, byTag).Find(t.Context(), "tag", team), 0, func() { fillTeam(t, s, 1) })
-		if batches < 2 {
-			t.Errorf("the wrapper saw %d batches, want several", batches)
-		}
-	})
-}
-
-// A wrapper may answer GetMany from a cache, which is wrong for a read with options.
-func TestFindWithOptionsCallsNoGetMany(t *testing.T) {
+func TestWrapperSeesTheRevisionOfEachRead(t *testing.T) {
 	onBoth(t, func(t *testing.T, s kv.KV) {
 		fillTeam(t, s, 0)
 		rev, err := s.Revision(t.Context())
 		must(t, err)
-		wrapper := spying{s, func(context.Context, map[string]kv.Item) { t.Error("the wrapper got a GetMany, want only Gets") }}
-		for _, opt := range []kv.ReadOption{kv.Local(), kv.AtLeast(rev), kv.AtRevision(rev), kv.MaxStaleness(time.Minute)} {
-			wantTeam(t, "Find", users(wrapper, byTag).Find(t.Context(), "tag", team, opt), 0, nil)
+		for _, opt := range []kv.ScanOption{kv.Limit(0), kv.Local(), kv.AtLeast(rev), kv.AtRevision(rev), kv.MaxStaleness(time.Minute)} {
+			wantTeam(t, "Find", users(cachesGetMany{s, t}, byTag).Find(t.Context(), "tag", team, opt), 0, nil)
+		}
+	})
+}
+
+// beforeGets calls a function, which may read other keys with the same context and options.
+type beforeGets struct {
+	kv.KV
+	before func(ctx context.Context, key string, opts []kv.GetOption) context.Context
+}
+
+func (s beforeGets) Get(ctx context.Context, key string, opts ...kv.GetOption) (kv.Item, error) {
+	return s.KV.Get(s.before(ctx, key, opts), key, opts...)
+}
+
+func TestFindUsesGetManyIfNoStoreReadsAhead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, calls := countedClient(t, replkvtest.ClientConfig(replkvtest.Open(t)))
+		fillTeam(t, c, 0)
+		calls.Store(0)
+		ownContext := beforeGets{c, func(context.Context, string, []kv.GetOption) context.Context { return t.Context() }}
+		wantTeam(t, "Find", users(ownContext, byTag).Find(t.Context(), "tag", team), 0, nil)
+		if n := calls.Load(); n > 10 {
+			t.Errorf("Find took %d calls through a wrapper with its own contexts, want at most 10", n)
+		}
+	})
+}
+
+func TestWrapperReadsOtherKeysInTheLoop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := replkvtest.Open(t)
+		fillTeam(t, db, 0)
+		c := replkvtest.Client(t, db)
+		withLabels := beforeGets{c, func(ctx context.Context, key string, opts []kv.GetOption) context.Context {
+			if item, err := c.Get(ctx, "labels/"+key, opts...); !errors.Is(err, kv.ErrNotFound) {
+				t.Fatalf("the label of %s is %+v, %v; want ErrNotFound", key, item, err)
+			}
+			return ctx
+		}}
+		before := db.Metrics().Reads
+		wantTeam(t, "Find", users(withLabels, byTag).Find(t.Context(), "tag", team, kv.Local()), 0, nil)
+		if n := db.Metrics().Reads - before; n > 2*teamSize+20 {
+			t.Errorf("Find made %d reads, want about two for each of %d records", n, teamSize)
+		}
+	})
+}
+
+func TestBatchesGoOnAfterFailover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := replkvtest.NewCluster(t, 3)
+		leader := cluster.Leader()
+		first := (leader + 1) % 3
+		fillTeam(t, cluster.DB(leader), 0)
+		c, calls := countedClient(t, cluster.ClientConfig(first, leader))
+		wantTeam(t, "Find", users(c, byTag).Find(t.Context(), "tag", team, kv.MaxStaleness(time.Nanosecond)), 0, func() { cluster.Crash(first) })
+		if n := calls.Load(); n > 15 {
+			t.Errorf("Find took %d calls, want at most 15", n)
+		}
+	})
+}
+
+func TestShortFindOutlastsTheHistory(t *testing.T) {
+	onBoth(t, func(t *testing.T, s kv.KV) {
+		ctx := t.Context()
+		fillTeam(t, s, 0)
+		for e, err := range users(s, byTag).Find(ctx, "tag", team, kv.Limit(64)) {
+			must(t, err)
+			rev, err := s.Set(ctx, "mailed/"+e.Key, nil)
+			must(t, err)
+			must(t, s.(compactor).Compact(ctx, rev))
+		}
+		if n, err := s.Count(ctx, kv.Prefix("mailed/")); n != 64 {
+			t.Errorf("the loop ran %d times, want 64: %v", n, err)
 		}
 	})
 }
@@ -288,34 +337,79 @@ func TestBatchesOfLargeRecordsAreSmall(t *testing.T) {
 	})
 }
 
+// authorizedClient returns a client of a store with a team, whose calls pass through authorize.
+func authorizedClient(t *testing.T, authorize func(context.Context, kv.Access) error) *client.Client {
+	db := replkvtest.Open(t)
+	fillTeam(t, db, 0)
+	server := grpc.NewServer(replkv.ServerOptions()...)
+	must(t, db.RegisterClient(server, replkv.Authorize(authorize)))
+	l := bufconn.Listen(1 << 20)
+	go server.Serve(l)
+	t.Cleanup(server.Stop)
+	dial := grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return l.DialContext(ctx) })
+	c, _ := countedClient(t, client.Config{Endpoints: []string{"passthrough:///0"}, Insecure: true, DialOptions: []grpc.DialOption{dial}})
+	return c
+}
+
 func TestFindStopsAtTheRecordThatIsRefused(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const refused = 70
-		db := replkvtest.Open(t)
-		fillTeam(t, db, 0)
-		server := grpc.NewServer(replkv.ServerOptions()...)
-		must(t, db.RegisterClient(server, replkv.Authorize(func(_ context.Context, a kv.Access) error {
-			for _, r := range a.Ranges {
-				if r.Contains("users/" + teamKey(refused)) {
+	const refused = 70
+	private := "users/" + teamKey(refused)
+	for name, asGuest := range map[string]bool{"by its key": false, "by the metadata of its Get": true} {
+		synctest.Test(t, func(t *testing.T) {
+			c := authorizedClient(t, func(ctx context.Context, a kv.Access) error {
+				isGuest := len(metadata.ValueFromIncomingContext(ctx, "guest")) > 0
+				if isGuest == asGuest && slices.Contains(a.Ranges, kv.Key(private)) {
 					return errors.New("that record is private")
 				}
+				return nil
+			})
+			s := beforeGets{c, func(ctx context.Context, key string, _ []kv.GetOption) context.Context {
+				if asGuest && key == private {
+					return metadata.AppendToOutgoingContext(ctx, "guest", "yes")
+				}
+				return ctx
+			}}
+			found := 0
+			var last error
+			for _, last = range users(s, byTag).Find(t.Context(), "tag", team, kv.Local()) {
+				if last == nil {
+					found++
+				}
 			}
+			if found != refused || !errors.Is(last, kv.ErrPermissionDenied) {
+				t.Errorf("refused %s: Find yielded %d records and then %v, want %d and ErrPermissionDenied", name, found, last, refused)
+			}
+		})
+	}
+}
+
+func TestSlowKeysFitIntoTheTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := authorizedClient(t, func(_ context.Context, a kv.Access) error {
+			time.Sleep(time.Duration(len(a.Ranges)) * 200 * time.Millisecond)
 			return nil
-		})))
-		l := bufconn.Listen(1 << 20)
-		go server.Serve(l)
-		defer server.Stop()
-		c, _ := countedClient(t, client.Config{Endpoints: []string{"passthrough:///0"}, Insecure: true, DialOptions: []grpc.DialOption{
-			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return l.DialContext(ctx) })}})
-		found := 0
+		})
+		wantTeam(t, "Find", users(c, byTag).Find(t.Context(), "tag", team), 0, nil)
+	})
+}
+
+func TestLoopWaitsOnceForAClusterThatIsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := replkvtest.NewCluster(t, 1)
+		fillTeam(t, cluster.DB(0), 0)
+		cfg := cluster.ClientConfig()
+		cfg.RequestTimeout = 10 * time.Second
+		c, _ := countedClient(t, cfg)
+		var crashed time.Time
 		var last error
 		for _, last = range users(c, byTag).Find(t.Context(), "tag", team, kv.Local()) {
-			if last == nil {
-				found++
+			if crashed.IsZero() {
+				cluster.Crash(0)
+				crashed = time.Now()
 			}
 		}
-		if found != refused || !errors.Is(last, kv.ErrPermissionDenied) {
-			t.Errorf("Find yielded %d records and then %v, want %d and ErrPermissionDenied", found, last, refused)
+		if waited := time.Since(crashed); last == nil || waited > cfg.RequestTimeout {
+			t.Errorf("Find ended after %v with %v, want an error within %v", waited, last, cfg.RequestTimeout)
 		}
 	})
 }

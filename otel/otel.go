@@ -24,6 +24,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/replkv/replkv/concurrency"
+	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -157,8 +158,12 @@ func traced[T any](ctx context.Context, s *Store, op string, keys kv.Range, fn f
 	return fn(ctx)
 }
 
-// Get implements kv.KV.
+// Get implements kv.KV. Of the Gets that Find or Jobs makes for a batch of rows, only the first has
+// a span.
 func (s *Store) Get(ctx context.Context, key string, opts ...kv.GetOption) (kv.Item, error) {
+	if bridge.ContinuesBatch(ctx) {
+		return s.store.Get(ctx, key, opts...)
+	}
 	return traced(ctx, s, "Get", kv.Key(key), func(ctx context.Context) (kv.Item, error) { return s.store.Get(ctx, key, opts...) })
 }
 

@@ -725,7 +725,7 @@ func (x *GetManyRequest) GetRead() *ReadOptions {
 }
 
 // One result for each key, in the order of the keys. If there are fewer results, the
-// rest did not fit into the message. Request the remaining keys again.
+// rest did not fit into the message, or took too long. Request the remaining keys again.
 type GetManyResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Results       []*GetManyResult       `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`

@@ -1,3 +1,14 @@
+// Package readat lets a store read ahead of a loop that gets a key for each row of a scan, such as
+// Find or Jobs. The loop then reads in batches, and needs no quorum once it has its revision.
+//
+// KV has no method for a batch at a revision, and cannot get one. An optional method would bypass
+// an application's wrapper that embeds *replkv.DB. So the loop calls Get with AtRevision for each
+// key, and a [Loop] in the context tells the store which keys follow. The items of a revision never
+// change, so it does not matter when the store has read them. A store or a wrapper that ignores or
+// drops the Loop only loses time.
+//
+// A revision in the context of GetMany would be simpler, but is unsafe. A wrapper does not see it,
+// and may cache the items as the current ones, or pass the context to another store.
 package readat
 
 import (
@@ -5,17 +16,19 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 )
 
-// Loop tells a store which keys its caller is about to Get, and keeps what the store has read ahead.
-// The zero value expects no keys.
-//
-// The loop's goroutine calls Expect and Reach. The store may call the other methods on any
-// goroutine, because a wrapper can stand between the two.
+// Loop has the keys that its owner is about to get, and what a store has read ahead. The zero value
+// expects no keys. A wrapper may call the store on any goroutine, so a Loop is safe for concurrent
+// use.
 type Loop struct {
-	mu    sync.Mutex
-	keys  []string // the key that the loop has reached, and those after it
-	batch any      // its type belongs to the store
+	mu       sync.Mutex
+	keys     []string
+	reached  int    // how many of the keys; the current Get is for the last of them
+	accepted bool   // see Accepted
+	batch    *batch // may be nil
+	size     int    // of the next batch; 0 means firstSize
 }
 
 type loopKey struct{}
@@ -36,6 +49,7 @@ func (l *Loop) Expect(keys []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.keys = keys
+	l.reached = 0
 	l.batch = nil
 }
 
@@ -43,42 +57,146 @@ func (l *Loop) Expect(keys []string) {
 func (l *Loop) Reach(key string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	i := slices.Index(l.keys, key)
-	if i >= 0 {
-		l.keys = l.keys[i:]
+	i := slices.Index(l.keys[l.reached:], key)
+	if i < 0 {
+		return false
 	}
-	return i >= 0
+	l.reached += i + 1
+	l.accepted = false
+	return true
 }
 
-// Upcoming returns key and the keys that will probably follow it, at most limit in all. It returns
-// none if key is not the one that the loop has reached.
-func (l *Loop) Upcoming(key string, limit int) []string {
+// Accept is for a store that can read ahead. It says that the Get of key has arrived there.
+func (l *Loop) Accept(key string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.keys) == 0 {
-		return nil
+	if _, ok := l.prefixLocked(key); ok {
+		l.accepted = true
 	}
-	prefix, ok := strings.CutSuffix(key, l.keys[0])
-	if !ok {
-		return nil
+}
+
+// Accepted reports whether the latest Get has arrived at a store that can read ahead.
+func (l *Loop) Accepted() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.accepted
+}
+
+// PastFirstKey reports whether the current Get is for a later key than the first expected one.
+func (l *Loop) PastFirstKey() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.reached > 1
+}
+
+// prefixLocked returns what kv.Sub and wrappers have put before the loop's current key. ok is false
+// if key is another one.
+func (l *Loop) prefixLocked(key string) (prefix string, ok bool) {
+	if l.reached == 0 {
+		return "", false
 	}
-	keys := make([]string, min(len(l.keys), limit))
+	return strings.CutSuffix(key, l.keys[l.reached-1])
+}
+
+// Source says where a batch comes from. A batch answers only the Gets with an equal Source.
+type Source struct {
+	Store    any // a pointer
+	Revision int64
+	Caller   string // anything else that can change the answer, such as the caller's credentials
+}
+
+// batch has the results for a run of a Loop's keys.
+type batch struct {
+	from       Source
+	prefix     string
+	first, end int // the positions that it covers
+	next       int // the first position whose result has not been handed out
+	results    any // a []R of Get; nil while it is being read, or if the store has declined
+}
+
+// The size of a batch follows that of the previous one. It grows while a store reads all keys
+// quickly, so that a batch fits into the timeout of a single Get.
+const (
+	firstSize = 32
+	maxSize   = 512
+	slowBatch = 250 * time.Millisecond
+)
+
+// Get returns the result for key from a batch. If ok is false and there is no error, the store must
+// read that key by itself.
+//
+// Get calls read for a new batch. read returns the results for one or more of the first keys, or
+// none if the store cannot read them together.
+func Get[R any](l *Loop, from Source, key string, read func(keys []string) ([]R, error)) (result R, ok bool, err error) {
+	if b, keys := l.begin(from, key); b != nil {
+		began := time.Now()
+		results, err := read(keys)
+		if err != nil {
+			return result, false, err
+		}
+		if len(results) > 0 {
+			l.finish(b, results, len(results), len(keys), time.Since(began))
+		}
+	}
+	results, i := l.take(from, key)
+	if results, ok := results.([]R); ok {
+		return results[i], true, nil
+	}
+	return result, false, nil
+}
+
+// begin returns a new batch and its keys, or nil if a batch already covers the current position.
+// That may be one from another Source, because a wrapper that gets two keys for each of the loop's
+// must not make each Get replace the batch.
+func (l *Loop) begin(from Source, key string) (*batch, []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	prefix, ok := l.prefixLocked(key)
+	at := l.reached - 1
+	if !ok || l.reached == len(l.keys) || (l.batch != nil && at < l.batch.end) {
+		return nil, nil
+	}
+	if l.size == 0 {
+		l.size = firstSize
+	}
+	keys := make([]string, min(len(l.keys)-at, l.size))
 	for i := range keys {
-		keys[i] = prefix + l.keys[i]
+		keys[i] = prefix + l.keys[at+i]
 	}
-	return keys
+	l.batch = &batch{from: from, prefix: prefix, first: at, end: at + len(keys), next: at}
+	return l.batch, keys
 }
 
-// Keep replaces what the store has read ahead.
-func (l *Loop) Keep(batch any) {
+func (l *Loop) finish(b *batch, results any, read, asked int, took time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.batch = batch
+	b.results = results
+	b.end = b.first + read
+	switch {
+	case took > slowBatch:
+		l.size = max(read/2, 1)
+	case read < asked:
+		l.size = read
+	default:
+		l.size = min(max(4*read, l.size), maxSize)
+	}
 }
 
-// Kept returns the argument of the latest Keep, or nil if Expect has been called since.
-func (l *Loop) Kept() any {
+// take returns the batch's results and the index of key's, or nil. It hands out each result once,
+// because an item belongs to its caller.
+func (l *Loop) take(from Source, key string) (results any, i int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.batch
+	prefix, ok := l.prefixLocked(key)
+	at := l.reached - 1
+	b := l.batch
+	if !ok || b == nil || at >= b.end || b.results == nil {
+		return nil, 0
+	}
+	if b.from != from || b.prefix != prefix || at < b.next {
+		l.accepted = false
+		return nil, 0
+	}
+	b.next = at + 1
+	return b.results, at - b.first
 }

@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"errors"
+	"time"
 
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -17,6 +18,9 @@ const (
 	// getManyBytes limits the size of a GetMany response. Up to this limit, gRPC handles the response
 	// as efficiently as that of a Get with a 1 MiB value. A single item may exceed the limit.
 	getManyBytes = 1<<20 - 1<<10
+	// getManyTime ends a response with read options early. Package client sends such a request in
+	// place of one Get, with the timeout of that Get.
+	getManyTime = 250 * time.Millisecond
 )
 
 func (s *kvServer) GetMany(ctx context.Context, req *replkvv1.GetManyRequest) (*replkvv1.GetManyResponse, error) {
@@ -33,6 +37,7 @@ func (s *kvServer) GetMany(ctx context.Context, req *replkvv1.GetManyRequest) (*
 	}
 	out := &replkvv1.GetManyResponse{Results: make([]*replkvv1.GetManyResult, 0, len(keys)), ReadApplied: req.GetRead() != nil}
 	size := 0
+	began := time.Now()
 	err = s.b.ReadMany(ctx, keys, func(item kv.Item, err error) bool {
 		r := getResult(&item, err)
 		n := proto.Size(r) + 8 // 8 bytes for framing
@@ -40,7 +45,7 @@ func (s *kvServer) GetMany(ctx context.Context, req *replkvv1.GetManyRequest) (*
 			return false
 		}
 		out.Results = append(out.Results, r)
-		return true
+		return !out.ReadApplied || time.Since(began) < getManyTime
 	}, opts...)
 	if err == nil {
 		err = ctx.Err()
