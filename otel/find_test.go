@@ -1,4 +1,4 @@
-package otel_test
+package replkvotel_test
 
 import (
 	"fmt"
