@@ -2,7 +2,7 @@ package queue
 
 import (
 	"crypto/rand"
-	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -63,37 +63,48 @@ func (s *sequence) next() (time.Time, int64) {
 // newID returns the ID for a job that Enqueue adds at this moment.
 func newID(delay time.Duration) string {
 	due, n := enqueued.next()
-	mark := readyMark
+	mark := byte(readyMark)
 	if delay > 0 {
 		mark = delayedMark
 		due = due.Add(delay).Add(time.Millisecond - 1) // rounds up, so that the job does not run early
 	}
-	millis := uint64(max(due.UnixMilli(), 0))
-	return fmt.Sprintf("%c%s%s%.12s", mark, base36(millis, timeDigits), base36(uint64(n), counterDigits), rand.Text())
+	id := append(make([]byte, 0, idLength), mark)
+	id = appendBase36(id, uint64(max(due.UnixMilli(), 0)), timeDigits)
+	id = appendBase36(id, uint64(n), counterDigits)
+	return withRandomEnd(id)
 }
 
 // firstKey returns the waiting key that Enqueue has given a job, or "" if the ID does not tell.
 func firstKey(id string) string {
-	if len(id) != idLength {
+	if len(id) != idLength || (id[0] != readyMark && id[0] != delayedMark) {
 		return ""
 	}
 	millis, err := strconv.ParseUint(id[1:1+timeDigits], 36, 63)
 	if err != nil {
 		return ""
 	}
-	rest := stamp(time.UnixMilli(int64(millis))) + "/" + id
-	switch id[0] {
-	case readyMark:
-		return readyKeys + rest
-	case delayedMark:
-		return delayedKeys + rest
+	folder := readyKeys
+	if id[0] == delayedMark {
+		folder = delayedKeys
 	}
-	return ""
+	return folder + stamp(time.UnixMilli(int64(millis))) + "/" + id
 }
 
-// base36 has a fixed width, so that numbers sort correctly.
-func base36(n uint64, digits int) string {
-	return fmt.Sprintf("%0*s", digits, strings.ToUpper(strconv.FormatUint(n, 36)))
+// appendBase36 appends a number with a fixed width, so that numbers sort correctly.
+func appendBase36(id []byte, n uint64, digits int) []byte {
+	const alphabet = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZ"
+	start := len(id)
+	for range digits {
+		id = append(id, alphabet[n%36])
+		n /= 36
+	}
+	slices.Reverse(id[start:])
+	return id
+}
+
+// withRandomEnd completes an ID with characters that have 5 random bits each.
+func withRandomEnd(id []byte) string {
+	return string(append(id, rand.Text()[:idLength-len(id)]...))
 }
 
 // periodMark begins the ID of a periodic job, and no other: it is neither hexadecimal nor base32. The period follows, as
@@ -101,7 +112,7 @@ func base36(n uint64, digits int) string {
 const periodMark, periodDigits = "Z0", 13
 
 func periodicID(period time.Time) string {
-	return fmt.Sprintf("%s%s%.11s", periodMark, base36(uint64(period.UnixNano()), periodDigits), rand.Text())
+	return withRandomEnd(appendBase36([]byte(periodMark), uint64(period.UnixNano()), periodDigits))
 }
 
 // periodOf returns the period in an ID, or the zero time.

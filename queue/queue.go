@@ -150,7 +150,11 @@ func (q Queue[T]) add(tx *kv.Tx, id string, value T, opts ...Option) (string, er
 	}
 	err := q.values().In(tx).Set(id, value)
 	if err == nil {
-		err = own.Set(cmp.Or(firstKey(id), waitingKey(id, o.delay)), nil)
+		key := firstKey(id)
+		if key == "" { // a periodic job
+			key = waitingKey(id, o.delay)
+		}
+		err = own.Set(key, nil)
 	}
 	if err == nil && o.dedup {
 		err = own.Set(seenKeys+o.key, []byte(id), kv.TTL(o.window))
