@@ -103,7 +103,9 @@ func (t *callState) goRound(ctx context.Context) bool {
 			if !e.worked.Load() {
 				e.worked.Store(true)
 			}
-			c.current.Store(int64(slices.Index(all, e)))
+			if i := slices.Index(all, e); i >= 0 { // otherwise Sync has added e, and leave has chosen it
+				c.current.Store(int64(i))
+			}
 			return true
 		case better != nil:
 			left = append([]*endpoint{better}, slices.DeleteFunc(left, func(o *endpoint) bool { return o == better })...)

@@ -146,3 +146,25 @@ func TestLateServerKeepsItsCall(t *testing.T) {
 		stopA()
 	})
 }
+
+// Sync may add the endpoint that takes over while a call is waiting at a silent one.
+func TestFailoverToAnAddedEndpoint(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, a, b, _ := two(t)
+		both := *c.endpoints.Load()
+		c.endpoints.Store(new(both[:1]))
+		a.Before = func(ctx context.Context, _ string) error {
+			c.endpoints.Store(&both)
+			<-ctx.Done()
+			return ctx.Err()
+		}
+		for range 2 {
+			if _, err := c.Count(t.Context(), kv.All()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if n := b.Calls("Count"); n != 2 {
+			t.Errorf("the added endpoint received %d calls, want both", n)
+		}
+	})
+}
