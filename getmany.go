@@ -63,10 +63,14 @@ func (db *DB) readMany(ctx context.Context, keys []string, o kv.ReadOptions, fn 
 // getInLoop is like getLocal. If key is not in memory, it also reads the loop's next keys, which
 // saves their hand-overs to another goroutine.
 func (db *DB) getInLoop(ctx context.Context, loop *readat.Loop, key string, rev Revision) (Item, error) {
+	from := readat.Source{Store: db, Revision: int64(rev)}
+	if item, ok := readat.Take[Item](loop, from, key); ok {
+		return db.found(item)
+	}
 	if item, answered, err := db.getCached(key, rev); answered {
 		return item, err
 	}
-	item, ok, err := readat.Get(loop, readat.Source{Store: db, Revision: int64(rev)}, key, func(keys []string) ([]Item, error) {
+	item, ok, err := readat.Get(loop, from, key, func(keys []string) ([]Item, error) {
 		return fromState(ctx, db, "Get", func() ([]Item, error) { return db.readFirst(keys, rev) }, nil)
 	})
 	switch {
@@ -74,7 +78,13 @@ func (db *DB) getInLoop(ctx context.Context, loop *readat.Loop, key string, rev 
 		return Item{}, err
 	case !ok:
 		return db.getLocal(ctx, key, rev)
-	case item.Key == "":
+	}
+	return db.found(item)
+}
+
+// found turns an item of readFirst into the results of a Get.
+func (db *DB) found(item Item) (Item, error) {
+	if item.Key == "" {
 		return Item{}, db.readError("Get", ErrNotFound)
 	}
 	return item, nil

@@ -159,10 +159,15 @@ func traced[T any](ctx context.Context, s *Store, op string, keys kv.Range, fn f
 }
 
 // Get implements kv.KV. Of the Gets that Find or Jobs makes for a batch of rows, only the first has
-// a span.
+// a span, and one that fails.
 func (s *Store) Get(ctx context.Context, key string, opts ...kv.GetOption) (kv.Item, error) {
-	if bridge.ContinuesBatch(ctx) {
-		return s.store.Get(ctx, key, opts...)
+	if bridge.ContinuesBatch(ctx, key) {
+		item, err := s.store.Get(ctx, key, opts...)
+		if err != nil && !errors.Is(err, kv.ErrNotFound) {
+			_, c := s.begin(ctx, "Get", kv.Key(key))
+			c.end(err)
+		}
+		return item, err
 	}
 	return traced(ctx, s, "Get", kv.Key(key), func(ctx context.Context) (kv.Item, error) { return s.store.Get(ctx, key, opts...) })
 }

@@ -82,11 +82,12 @@ func (l *Loop) Accepted() bool {
 	return l.accepted
 }
 
-// PastFirstKey reports whether the current Get is for a later key than the first expected one.
-func (l *Loop) PastFirstKey() bool {
+// IsLaterKey reports whether key is the loop's current one, but not the first that it expects.
+func (l *Loop) IsLaterKey(key string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.reached > 1
+	_, ok := l.prefixLocked(key)
+	return ok && l.reached > 1
 }
 
 // prefixLocked returns what kv.Sub and wrappers have put before the loop's current key. ok is false
@@ -138,11 +139,17 @@ func Get[R any](l *Loop, from Source, key string, read func(keys []string) ([]R,
 			l.finish(b, results, len(results), len(keys), time.Since(began))
 		}
 	}
+	result, ok = Take[R](l, from, key)
+	return result, ok, nil
+}
+
+// Take is like Get, but begins no batch.
+func Take[R any](l *Loop, from Source, key string) (result R, ok bool) {
 	results, i := l.take(from, key)
 	if results, ok := results.([]R); ok {
-		return results[i], true, nil
+		return results[i], true
 	}
-	return result, false, nil
+	return result, false
 }
 
 // begin returns a new batch and its keys, or nil if a batch already covers the current position.
