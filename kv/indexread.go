@@ -144,7 +144,7 @@ func (t IndexedTable[T]) search(ctx context.Context, index string, r Range, opts
 	tx := NewReadTx(ctx, from)
 	var prefetch func([]string) error
 	linearizable := o.ReadOptions == ReadOptions{}
-	if linearizable && o.Limit != 1 { // prefetch may need a quorum
+	if linearizable { // prefetch may need a quorum
 		prefetch = func(keys []string) error { return from.prefetch(tx, keys) }
 		tx.expect([]string{t.listKey()}) // this Get shows whether the store reads ahead
 	}

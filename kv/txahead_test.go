@@ -227,6 +227,16 @@ func TestFindUsesGetManyIfNoStoreReadsAhead(t *testing.T) {
 		if n := calls.Load(); n > 10 {
 			t.Errorf("Find took %d calls through a wrapper with its own contexts, want at most 10", n)
 		}
+
+		const marks = 25 // too few for a step of upkeep
+		for i := range marks {
+			put(t, users(c), teamKey(i), user{Tags: []string{"team"}})
+		}
+		calls.Store(0)
+		must(t, errOnly(users(ownContext, byTag).Lookup(t.Context(), "tag", "team")))
+		if n := calls.Load(); n > 10 {
+			t.Errorf("a Lookup with %d marked records took %d calls, want at most 10", marks, n)
+		}
 	})
 }
 
