@@ -76,9 +76,16 @@ var listJobs = operation{name: "Jobs DeadLetters (queue dead)", history: true,
 		return errors.Join(err, atLeast(len(dead), len(s.dead)), s.wantOldJobs(ctx, queue.Ready, s.records/2))
 	}}
 
-var moveJobs = operation{name: "Cancel Reschedule Retry Discard (queue retry, queue discard)", history: true,
+var moveJobs = operation{name: "Job Cancel Reschedule Retry Discard (queue retry, queue discard)", history: true,
 	run: func(ctx context.Context, s *scene) error {
 		q := s.queue(s.store)
+		for id, want := range map[string]queue.State{s.delayed[0]: queue.Delayed, s.dead[0]: queue.Dead} {
+			if state, _, err := q.Job(ctx, id); err != nil {
+				return err
+			} else if state != want {
+				return fmt.Errorf("job %s is %s, want %s", id, state, want)
+			}
+		}
 		return errors.Join(q.Cancel(ctx, s.delayed[0]), q.Reschedule(ctx, s.delayed[1], 0), q.Retry(ctx, s.dead[0]), q.Discard(ctx, s.dead[1]))
 	},
 	check: func(s *scene) {
