@@ -17,9 +17,13 @@ import (
 // Job returns the state of a job, and describes it. It returns kv.ErrNotFound if no job has this ID.
 // That is so once the job has finished, or has been canceled or discarded.
 //
-// Job reads a few keys, however many jobs wait. If the job has left its place in the queue, Job also
-// reads a key for each running job. It searches the waiting jobs only for one that waits again after
-// an attempt, that is periodic, or that a release before v0.7.0 has added or rescheduled.
+// Job usually reads a few keys, however many jobs wait. For a running job, it reads a key for each
+// job that runs. It searches the waiting jobs for a job that:
+//
+//   - waits again after an attempt, or is periodic;
+//   - was added or rescheduled by a release before v0.7.0;
+//   - was rescheduled, and lacks the key that [Queue.Reschedule] writes to find it;
+//   - is run by a worker that could get no lease, as on a full store.
 func (q Queue[T]) Job(ctx context.Context, id string) (State, Info[T], error) {
 	var job found
 	var info Info[T]
