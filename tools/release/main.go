@@ -1,9 +1,10 @@
 // Command release makes a release of the commit that is checked out. It runs CI's release tier, builds the
 // commands into dist/VERSION, and tags each public module. It pushes nothing.
 //
-//	go -C tools run ./release v0.1.0
+//	go -C tools run ./release VERSION
 //
-// .github/CONTRIBUTING.md describes the steps before and after it.
+// VERSION must be the newest version in CHANGELOG.md. .github/CONTRIBUTING.md describes the steps
+// before and after this command.
 package main
 
 import (
@@ -15,6 +16,7 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"golang.org/x/mod/module"
@@ -110,11 +112,30 @@ func checkCommit(root, version string) error {
 	if errs = append(errs, err); existing != "" {
 		errs = append(errs, fmt.Errorf("these tags already exist: %s", strings.Join(strings.Fields(existing), " ")))
 	}
-	changelog, err := os.ReadFile(filepath.Join(root, "CHANGELOG.md"))
-	if errs = append(errs, err); !regexp.MustCompile(`(?m)^## ` + regexp.QuoteMeta(version) + `( |$)`).Match(changelog) {
-		errs = append(errs, fmt.Errorf("CHANGELOG.md has no section for %s", version))
-	}
+	errs = append(errs, checkChangelog(root, version))
 	return errors.Join(errs...)
+}
+
+var versionHeading = regexp.MustCompile(`(?m)^## (v\S+)`)
+
+// checkChangelog returns an error unless version is the newest one in the changelog. The tags
+// cannot show that a version is outdated, because not every release has one.
+func checkChangelog(root, version string) error {
+	changelog, err := os.ReadFile(filepath.Join(root, "CHANGELOG.md"))
+	if err != nil {
+		return err
+	}
+	var versions []string
+	for _, heading := range versionHeading.FindAllSubmatch(changelog, -1) {
+		versions = append(versions, string(heading[1]))
+	}
+	if !slices.Contains(versions, version) {
+		return fmt.Errorf("CHANGELOG.md has no section for %s", version)
+	}
+	if newest := slices.MaxFunc(versions, semver.Compare); newest != version {
+		return fmt.Errorf("cannot release %s: the newest version in CHANGELOG.md is %s", version, newest)
+	}
+	return nil
 }
 
 func checkTargets(root string, targets []string) error {

@@ -31,15 +31,37 @@ func mustRun(t *testing.T, dir string, env []string, line string) string {
 	return out
 }
 
-func TestCheckCommit(t *testing.T) {
-	root := t.TempDir()
-	write(t, filepath.Join(root, "CHANGELOG.md"), "## v0.2.0 (format 2)\n")
+// commitModules turns root into a repository whose modules require this version of the library.
+func commitModules(t *testing.T, root, version string) {
+	t.Helper()
 	for _, dir := range repo.Modules {
-		write(t, filepath.Join(root, dir, "go.mod"), "module "+path.Join(repo.Library, dir)+"\nrequire "+repo.Library+" v0.2.0\n")
+		write(t, filepath.Join(root, dir, "go.mod"), "module "+path.Join(repo.Library, dir)+"\nrequire "+repo.Library+" "+version+"\n")
 	}
 	for _, line := range []string{"git init", "git add .", "git -c user.name=test -c user.email=test@example.invalid commit -m test"} {
 		mustRun(t, root, nil, line)
 	}
+}
+
+func TestOnlyTheNewestVersionIsReleased(t *testing.T) {
+	for name, changelog := range map[string]string{
+		"newest first": "## v0.10.0 (not released yet)\n\n## v0.2.0 (format 2)\n\n## 6bd86ab\n",
+		"newest last":  "## v0.2.0\n\n## v0.10.0\n",
+		"CRLF":         "## v0.10.0\r\n\r\n## v0.2.0\r\n",
+	} {
+		root := t.TempDir()
+		write(t, filepath.Join(root, "CHANGELOG.md"), changelog)
+		commitModules(t, root, "v0.2.0")
+		const want = "the newest version in CHANGELOG.md is v0.10.0"
+		if err := checkCommit(root, "v0.2.0"); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: the check of v0.2.0 returned %v, want %q", name, err, want)
+		}
+	}
+}
+
+func TestCheckCommit(t *testing.T) {
+	root := t.TempDir()
+	write(t, filepath.Join(root, "CHANGELOG.md"), "## v0.2.0 (format 2)\n\n## v0.1.0\n\n## 6bd86ab\n")
+	commitModules(t, root, "v0.2.0")
 	if err := checkCommit(root, "v0.2.0"); err != nil {
 		t.Fatal(err)
 	}

@@ -69,12 +69,16 @@ func required(mod *modfile.File) string {
 const goFlags = "-modcacherw -buildvcs=false"
 
 // serve writes the modules in source to a module proxy in the directory proxy, as if they had been
-// published. It returns the environment with which the go command uses that proxy first.
+// published. It returns the environment with which the go command uses that proxy first. It adds
+// files to source, which must therefore be a copy.
 func serve(source, version, proxy string) (env []string, err error) {
 	for _, dir := range repo.Modules {
 		m := module.Version{Path: path.Join(repo.Library, dir), Version: version}
 		mod, err := os.ReadFile(filepath.Join(source, dir, "go.mod"))
 		if err != nil {
+			return nil, err
+		}
+		if err := inheritLicense(source, dir); err != nil {
 			return nil, err
 		}
 		var archive strings.Builder
@@ -105,6 +109,20 @@ func serve(source, version, proxy string) (env []string, err error) {
 	}
 	return []string{"GOPROXY=file://" + filepath.ToSlash(proxy) + ",file://" + filepath.ToSlash(stop) + "," + usual, "GONOSUMDB=" + repo.Library, "GONOPROXY=", "GOPRIVATE=",
 		"GOFLAGS=" + goFlags, "GOWORK=off"}, nil
+}
+
+// inheritLicense copies the repository's LICENSE into a module that has none. The go command does
+// the same when it fetches a nested module, so the file is part of the module's hash.
+func inheritLicense(source, dir string) error {
+	own := filepath.Join(source, dir, "LICENSE")
+	if _, err := os.Stat(own); !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	text, err := os.ReadFile(filepath.Join(source, "LICENSE"))
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(own, text, 0o644)
 }
 
 func goEnv(name string) (string, error) {
