@@ -128,15 +128,15 @@ type Config struct {
 	// ClusterToken distinguishes clusters that have the same InitialCluster, such as staging and
 	// production. All members need the same token, and it must never change. A store without Addr may leave it out.
 	ClusterToken string
-	// Addr is the address, host:port, at which peers reach this member. A member without Addr and Peers is
-	// the only one in its cluster and does not use the network. You can reopen it with an Addr later,
-	// so that other members can join, and without one again while it has no other members.
-	// Wildcard addresses such as 0.0.0.0 are rejected. A new address
-	// must have a host name or IP address and a numeric port. With Dial, both parts may consist of
-	// letters, digits and the characters _ . / @ + -.
+	// Addr is the address, host:port, at which peers reach this member. A member without Addr and
+	// Peers is the only one in its cluster and does not use the network. You can reopen it with an
+	// Addr later, so that other members can join, and without one again while it has no other
+	// members.
 	//
-	// Neither the host nor the port may begin with - or +. These rules are checked whenever an address enters the table of
-	// members. An address that is already there stays valid.
+	// Wildcard addresses such as 0.0.0.0 are rejected. An address that enters the table of members
+	// must have a host name or IP address and a numeric port. With Dial, both parts may consist of
+	// letters, digits and the characters _ . / @ + -. Neither may begin with - or +. An address
+	// that is already in the table stays valid.
 	Addr string
 	// The store serves its peers on Listener, or on Listen, a host:port address. If neither is set,
 	// the application must mount the peer service on its own gRPC server with RegisterPeer (but see Peers
@@ -229,21 +229,27 @@ type Config struct {
 	// return ErrDirLocked. Default 0: they do not wait.
 	LockTimeout time.Duration
 
-	// WallClockTTL makes the time in which the store was stopped or had no leader count against a key's TTL, as in Redis. It
-	// trusts the leaders' wall clocks: one that is far ahead deletes keys early. Leases from Grant, and so locks, are not
-	// affected. The first calls after Open wait until the keys whose time is over are gone. Set it on all members, because
-	// only a leader that has it counts. If a clock has gone back by more than 10 s, the leader logs a warning and counts no
-	// downtime. Default false: only time with a leader counts. See docs/usage.md.
+	// WallClockTTL makes the time in which the store was stopped or had no leader count against a
+	// key's TTL, as in Redis. Use it for logins and tokens. Set it on all members, because only a
+	// leader that has it counts. Leases from Grant, and so locks, are not affected. Default false:
+	// only time with a leader counts. See docs/usage.md.
 	//
-	// In a cluster, keys that have expired during the downtime are gone once Ready has returned. In a single store, no call
-	// sees them, but call Ready first if you expect more than 50,000, because other calls wait at most RequestTimeout. Local
-	// reads, a store that is full or damaged, and a Reader do not wait, and may show expired keys.
+	// The first calls after Open wait until the keys whose time is over are gone. In a cluster,
+	// these keys are gone once Ready has returned. In a single store, no call sees them, but call
+	// Ready first if you expect more than 50,000, because other calls wait at most RequestTimeout.
+	// Local reads, a store that is full or damaged, and a Reader do not wait, and may show expired
+	// keys.
 	//
-	// Some downtime never counts: the time for which the leader's machine is suspended, the time before a restore or Recover,
-	// and the time before the election of a leader that lacks this setting or is older than v0.5.0. The time before a restore
-	// through Archive.RestoreEmpty does count, unless Archive.Timeline is set. If the last leader's clock
-	// was behind its predecessor's last write, the first 10 s do not count, so that no time counts twice. After a clock has
-	// been ahead and was corrected, no downtime counts until the real time has reached the time that the wrong clock showed.
+	// The setting trusts the leaders' wall clocks: one that is far ahead deletes keys early. After
+	// such a clock was corrected, no downtime counts until the real time has reached the time that
+	// the wrong clock showed. If a clock has gone back by more than 10 s, the leader logs a warning
+	// and counts no downtime. If the last leader's clock was behind its predecessor's last write,
+	// the first 10 s do not count, so that no time counts twice.
+	//
+	// Some downtime never counts: the time for which the leader's machine is suspended, the time
+	// before a restore or Recover, and the time before the election of a leader that lacks this
+	// setting or is older than v0.5.0. The time before a restore through Archive.RestoreEmpty does
+	// count, unless Archive.Timeline is set.
 	WallClockTTL bool
 
 	// HistoryAge is how long earlier revisions remain readable. It must be the same on all members
@@ -258,16 +264,16 @@ type Config struct {
 	// HistoryRevisions. That history stays readable until then. Default 10 s, or a tenth of HistoryAge
 	// if that is shorter. Minimum 100 ms.
 	CompactionInterval time.Duration
-	// QuotaBytes limits the size of the state on disk. Once the leader's files have reached it, writes
-	// that make the state grow fail with ErrQuota on all members. Reads, deletions, Compact, Revoke,
-	// keep-alives and membership changes still work. Writes are accepted again once the state is 1/32
-	// below the limit. Set it on all members that can become the leader.
+	// QuotaBytes limits the size of the state on disk. Set it on all members that can become the
+	// leader. Default 0: no limit. Minimum 1 MiB. See docs/limits.md.
 	//
-	// The leader checks the size once a second, so the limit can be exceeded. See docs/limits.md.
-	// Default 0: no limit. Minimum 1 MiB.
+	// Once the leader's files have reached the limit, writes that make the state grow fail with
+	// ErrQuota on all members, until the state is 1/32 below the limit. The leader checks the size
+	// once a second, so the limit can be exceeded.
 	//
-	// Retries of earlier writes work above the quota too. So does a Txn that deletes a key at a known revision and sets
-	// another key of at most 256 bytes instead, which is how a queue changes the state of a job.
+	// Reads, deletions, Compact, Revoke, keep-alives, membership changes and retries of earlier
+	// writes still work. So does a Txn that deletes a key at a known revision and sets another key
+	// of at most 256 bytes instead, which is how a queue changes the state of a job.
 	QuotaBytes int64
 	// These limits apply to writes made through this member. Data that was written under other limits
 	// can still be read and deleted, so members can be reconfigured one at a time.
@@ -297,18 +303,15 @@ type Config struct {
 	// After that, the member stops so that another member can become the leader, and Err wraps
 	// raftlog.ErrStalled. It must exceed the longest pause from which the disk recovers. Default 10 s.
 	//
-	// A disk that hangs only on reads does not stop its member. Calls that wait for such a read return when their contexts
-	// end.
-	//
-	// Config.WriteDeadline includes the time for which a write to the disk waits for another write. So a disk whose syncs take
-	// more than a third of WriteDeadline can stop its member.
+	// The deadline includes the wait for another write, so a disk whose syncs take more than a
+	// third of WriteDeadline can stop its member. A disk that hangs only on reads does not: calls
+	// that wait for such a read return when their contexts end.
 	WriteDeadline time.Duration
-	// RequestTimeout applies to calls whose context has no deadline. It does not limit the body of
-	// a Scan loop. Default 10 s.
+	// RequestTimeout applies to calls whose context has no deadline. If a context has a longer
+	// deadline, the call waits for an unavailable cluster until then. Default 10 s.
 	//
-	// Ready, Watch, KeepAlive, Backup, Scan, Count, ClearRange and locks may take longer. If a context has a longer deadline,
-	// the call waits for an unavailable cluster until then. No call can end while it is in your own reader, writer or
-	// function.
+	// Ready, Watch, KeepAlive, Backup, Scan, Count, ClearRange and locks may take longer. No call
+	// can end while it is in your own reader, writer or function, or in the body of a Scan loop.
 	RequestTimeout time.Duration
 	// ScrubInterval is how often this member searches its files for damage (DB.Scrub). A restart does not
 	// put the next scrub off by more than 10 minutes. A negative value turns regular scrubs off. Default 24 hours.

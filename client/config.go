@@ -31,16 +31,14 @@ type Config struct {
 	Endpoints []string
 	// TLS secures the connections. Its ServerName defaults to the endpoint's host.
 	TLS *tls.Config
-	// Secret is the members' replkv.Config.Secret, for members that have one. It gives full access. As there,
-	// it may contain several secrets: the client uses the first, and accepts members that use any.
+	// Secret is the members' replkv.Config.Secret, which gives full access, or a credential from
+	// "replkv secret issue", which gives fewer rights. If it is the path of a file, or a
+	// placeholder such as ${NAME}, Dial warns through slog.Default.
 	//
-	// It can also be a credential from "replkv secret issue", which gives fewer rights. Of several credentials, the
-	// client uses the one that expires last among those whose secret a member has.
-	//
-	// If it is the path of a file, or a placeholder such as ${NAME}, Dial warns through slog.Default.
-	//
-	// Separate several credentials by commas or line ends. Their rights do not add up. Remove a credential that is locked out,
-	// or the client may keep choosing it.
+	// Secret may be a list, separated by commas or line ends. Of several secrets, the client uses
+	// the first, and accepts members that use any. Of several credentials, it uses the one that
+	// expires last among those whose secret a member has. Their rights do not add up. Remove a
+	// credential that is locked out, or the client may keep choosing it.
 	//
 	// A Mirror or a queue's worker ends if no endpoint accepts the credential, and a majority has refused it. One refusal is
 	// enough if the credential has expired by the client's clock. After fewer refusals, the Mirror or worker keeps retrying,

@@ -4,7 +4,7 @@
 //
 //	c, err := client.Dial(client.Config{
 //		Endpoints: []string{"a.example:7000", "b.example:7000", "c.example:7000"},
-//		TLS:       &tls.Config{RootCAs: roots},
+//		Secret:    os.Getenv("REPLKV_SECRET"), // the members' secret, or a credential
 //	})
 //	if err != nil {
 //		return err
@@ -12,8 +12,9 @@
 //	defer c.Close()
 //	rev, err := c.Set(ctx, "username", []byte("admin"))
 //
-// Endpoints are members whose servers have called db.RegisterClient. Every endpoint accepts every
-// call, because followers forward writes to the leader.
+// Endpoints are members that have a secret, or whose servers have called db.RegisterClient. For the
+// latter, set Config.TLS in place of Secret. Every endpoint accepts every call, because followers
+// forward writes to the leader. Package [kv] has the options, errors and tables, and a tour.
 //
 // # Retries
 //
@@ -58,8 +59,9 @@
 // # Timeouts
 //
 // Config.RequestTimeout applies to calls whose ctx has no deadline, and to each page of a Scan.
-// Time spent in the body of the loop does not count. A Watch runs until its ctx is done. If its
-// stream breaks, or is silent for Config.WatchTimeout, the Watch continues at another endpoint.
+// Time spent in the body of the loop does not count. If the stream of a Watch breaks, or is silent
+// for Config.WatchTimeout, the Watch continues at another endpoint. It runs until its ctx is done,
+// or until a longer outage ends it: see [Client.Watch].
 //
 // # Streams
 //

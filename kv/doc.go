@@ -1,8 +1,76 @@
-// Package kv contains the types shared by the embedded store and the remote client: items, ranges,
-// options, errors and the KV interface. It also has tables and bulk writers, which work with any KV.
-// It depends on no other module, so a process that uses only the remote client (package client) does
-// not link the storage engine. Package replkv has aliases for what most programs need, so users of
-// the embedded store can write replkv.Item, replkv.Prefix and replkv.ErrNotFound.
+// Package kv is the API that the embedded store (*replkv.DB) and the remote client (*client.Client)
+// have in common. Both implement [KV], so code that takes a KV works with either. Code that also
+// needs leases takes a [Store].
+//
+// Package replkv has aliases for most names here, such as replkv.Item and replkv.ErrNotFound. A
+// program with only a client imports this package instead, which does not link the storage engine.
+//
+// # Read and write
+//
+// Keys are strings, and values are bytes. Here, s is a KV:
+//
+//	rev, err := s.Set(ctx, "roles/ann", []byte("admin"))
+//	item, err := s.Get(ctx, "roles/ann")
+//	for item, err := range s.Scan(ctx, kv.Prefix("roles/"), kv.Limit(10)) { ... }
+//
+// A read returns an [Item]. [Key], [Prefix], [Between], [From] and [All] create a [Range] of keys.
+// Options change what a call does:
+//
+//   - [IfAbsent] and [IfRevision] make a write conditional.
+//   - [TTL] and [WithLease] make a key expire. [Lessor] describes leases.
+//   - [AtRevision] reads an earlier state. [MaxStaleness] and [Local] allow stale data.
+//   - [Limit], [Reverse] and [KeysOnly] apply to a Scan.
+//
+// [Add] changes a counter, and [List] shows keys like a directory. A [BulkWriter] loads any number
+// of keys, and [ClearRange] deletes any number.
+//
+// # Errors
+//
+// Use errors.Is to test for an error such as [ErrNotFound] or [ErrConflict]. A write that returns
+// an error may still have taken effect, which [OutcomeOf] reports. [HTTPStatus] turns an error
+// into a status code.
+//
+// # Transactions
+//
+// Update passes a [Tx] to your function, and commits its writes together. After a conflict, Update
+// runs the function again, so the function must have no side effects:
+//
+//	_, err = s.Update(ctx, func(tx *kv.Tx) error {
+//		id, err := tx.Add("last-order", 1)
+//		if err != nil {
+//			return err
+//		}
+//		return tx.Set(fmt.Sprint("orders/", id), []byte("a book"))
+//	})
+//
+// View passes a [ReadTx], which reads one revision. A [Txn] sends conditions and operations that
+// you know in advance, in one round trip.
+//
+// # Tables
+//
+// A [Table] stores the values of one Go type, as JSON or with your own [Codec]:
+//
+//	users := kv.Table[User]{Store: s, Prefix: "users/"}
+//	_, err = users.Set(ctx, "bob", User{Email: "bob@example.com"})
+//	bob, err := users.Get(ctx, "bob") // bob.Value is a User
+//
+// A table owns every key below its prefix. So end each prefix with a separator, and never put one
+// table below another.
+//
+// [Table.In] uses a table in an Update, [Table.Page] lists it in pages, and [Table.Migrate]
+// rewrites its records. An [IndexedTable] also finds records by their contents. [Sub] gives a
+// component or a tenant its own part of the keys.
+//
+// # Watches
+//
+// Watch yields a [Change] for each revision that changes a range, and resumes with [AfterRevision].
+// [WatchSnapshot] yields the existing keys first, and continues after an outage. A [Mirror] keeps a
+// table in memory.
+//
+// # Other names
+//
+// [Cluster] manages the members, and [Access] describes a call to a function that authorizes it.
+// Only implementations of KV need [NewTx], [Snapshot], and structs such as [SetOptions].
 package kv
 
 import (

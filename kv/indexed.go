@@ -27,9 +27,12 @@ import (
 // The records are stored as in a Table with the same Prefix and Codec. Writes that do not go through the IndexedTable bypass the indexes. A lookup then misses
 // records, but never returns one that does not match. Verify and Rebuild find and repair this.
 type IndexedTable[T any] struct {
-	Store   KV
-	Prefix  string // added to the table's keys
-	Codec   Codec  // defaults to JSON
+	Store KV
+	// Prefix is added to the table's keys. The table owns every key that begins with Prefix, so end
+	// it with a separator, as in "users/", and store nothing else below it. Migrate would overwrite
+	// the records of a table at "users/ann/orders/", and Clear would delete them.
+	Prefix  string
+	Codec   Codec // defaults to JSON
 	Indexes []Index[T]
 	// IndexPrefix begins the keys of the index rows and of the list of indexes. Nothing else may use
 	// it, and it must lie outside Prefix. The default is "_index/" followed by Prefix.

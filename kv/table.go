@@ -19,6 +19,9 @@ import (
 // Keys are passed and returned without the prefix. For operations that Table does not provide, use
 // Sub with the same prefix, and Decode.
 //
+// The default encoding is JSON. It drops unexported fields, and rounds an integer above 2^53 that
+// it decodes into an any, both without an error.
+//
 // The default encoding calls a marshaler with a pointer receiver, such as that of big.Int, if the value would not
 // read back without it. JSON cannot do that for the values of a map, so Set fails with ErrInvalidArgument unless
 // they are pointers. In an interface, always store a pointer to such a type.
@@ -32,9 +35,13 @@ import (
 // a key in the middle of other text may go unnoticed. In any other string, JSON replaces each invalid byte with U+FFFD,
 // without an error.
 type Table[T any] struct {
-	Store  KV
-	Prefix string // added to the table's keys
-	Codec  Codec  // defaults to JSON
+	Store KV
+	// Prefix is added to the table's keys. The table owns every key that begins with Prefix, so end
+	// it with a separator, as in "users/", and store nothing else below it. A table at "order" takes
+	// the records of one at "order_line" for its own, and Migrate overwrites them. The same goes
+	// for "users/" and "users/ann/orders/".
+	Prefix string
+	Codec  Codec // defaults to JSON
 }
 
 // Codec converts values to bytes and back. Unmarshal is passed a pointer.

@@ -15,29 +15,42 @@ import (
 // Work calls do for each job, on up to n goroutines at a time. Any number of processes can work on the
 // same queue. Within a process, one call with a large n is more efficient than several calls.
 //
-// If do returns nil, the job is finished. If it returns an error or panics, the attempt has failed, and
-// Work goes on. A value that cannot be decoded fails in the same way. If the worker only has the wrong keys of package
-// encrypt, the failure is reported, but the attempt does not count. That also holds if do returns an error that wraps
-// encrypt.ErrWrongKey or encrypt.ErrNotEncrypted. The pauses between such runs grow to ten minutes.
+// If do returns nil, the job is finished. If it returns an error or panics, the attempt has failed,
+// and Work goes on. A value that cannot be decoded fails in the same way.
 //
-// When ctx is done, Work takes no more jobs. The contexts of those that are running end after Queue.Drain. They stay claimed
-// until do has returned. A job's context also ends when the worker's lease may have ended, so that another worker may get the job.
-// If do returns an error after its context has ended, Work puts the job back without counting the attempt.
+// Work returns when ctx is done, or after an error that does not pass, such as kv.ErrClosed or
+// refused credentials. The error is never nil. A remote worker must be allowed to read and write
+// Prefix, and to use leases.
 //
-// Work keeps trying while the cluster is unavailable. It keeps the results of jobs meanwhile, and stores each one unless
-// another worker has taken the job away. It returns when ctx is done, or after an error that
-// does not pass, such as kv.ErrClosed, or refused credentials. It waits for all calls of do first, and
-// takes up to a few seconds more to store their results. During an outage, it also waits for the end of Drain or of
-// its lease, whichever comes first. The error is never nil.
+// # Stopping
 //
-// An attempt that returns kv.ErrQuota does not count towards MaxAttempts. An attempt with the wrong keys does count if its
-// error also wraps ErrPermanent or encrypt.ErrChanged. After an outage, Work waits for LeaseTTL before it takes over the
-// jobs of other workers, so that they have time to reconnect. If the quota leaves no space for a long error text, only its
-// first 32 bytes are kept.
+// When ctx is done, Work takes no more jobs. The contexts of those that are running end after
+// Queue.Drain. They stay claimed until do has returned. Before Work returns, it waits for all calls
+// of do, and takes up to a few seconds more to store their results. During an outage, it also waits
+// for the end of Drain or of its lease, whichever comes first.
 //
-// Workers that compete choose at random among the oldest few hundred jobs. Idle workers take turns, so if nearly all
-// workers are busy, a job can wait up to a second longer. A remote worker must be allowed to read and write Prefix, and to
-// use leases.
+// # Outages
+//
+// Work keeps trying while the cluster is unavailable. A job's context ends when the worker's lease
+// may have ended, so that another worker may get the job. Work keeps the results of jobs, and
+// stores each one unless another worker has taken the job away. After an outage, Work waits for
+// LeaseTTL before it takes over the jobs of other workers, so that they have time to reconnect.
+//
+// # Attempts that do not count
+//
+// Unless the error wraps ErrPermanent, a failed attempt does not count towards MaxAttempts if:
+//
+//   - do returns its error after its context has ended.
+//   - do returns kv.ErrQuota.
+//   - The worker only has the wrong keys of package encrypt, or do returns an error that wraps
+//     encrypt.ErrWrongKey or encrypt.ErrNotEncrypted, but not encrypt.ErrChanged. The failure is
+//     reported, and the pauses between such runs grow to ten minutes.
+//
+// # Limits
+//
+// Workers that compete choose at random among the oldest few hundred jobs. Idle workers take turns,
+// so if nearly all workers are busy, a job can wait up to a second longer. If the quota leaves no
+// space for a long error text, only its first 32 bytes are kept.
 func (q Queue[T]) Work(ctx context.Context, n int, do func(ctx context.Context, job *Job[T]) error) error {
 	if err := q.validate(); err != nil {
 		return err
