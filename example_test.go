@@ -98,13 +98,15 @@ func ExampleDB_Watch() {
 	ctx := context.Background()
 	db, err := replkv.Open(replkv.Config{Dir: dir})
 	check(err)
+	seen, err := db.Revision(ctx)
+	check(err)
 	for _, key := range []string{"jobs/1", "jobs/2", "users/1"} {
 		_, err := db.Set(ctx, key, []byte("new"))
 		check(err)
 	}
 	_, err = db.DeleteRange(ctx, replkv.Prefix("jobs/"))
 	check(err)
-	for c, err := range db.Watch(ctx, replkv.Prefix("jobs/"), replkv.FromRevision(1)) {
+	for c, err := range db.Watch(ctx, replkv.Prefix("jobs/"), replkv.AfterRevision(seen)) {
 		check(err)
 		for _, e := range c.Events { // all events of one revision
 			fmt.Println(c.Revision, e.Kind, e.Item.Key)
@@ -404,7 +406,7 @@ func ExampleDB_Scan() {
 }
 
 // A key attached to a lease exists for as long as a process keeps the lease alive. Here, the key
-// shows that a worker is running.
+// shows that a worker is running. concurrency.Run also replaces a lease that an outage has ended.
 func ExampleDB_KeepAlive() {
 	dir, remove := tempDir()
 	defer remove()

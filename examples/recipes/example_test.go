@@ -60,11 +60,13 @@ func ExampleShip() {
 	for range 2 {
 		check(Order(ctx, db, "17", "a book"))
 	}
+	ordered, err := db.Revision(ctx)
+	check(err)
 	ended := make(chan error)
 	go func() {
 		ended <- Ship(ctx, db, func(_ context.Context, _, order string) (string, error) { return "parcel for " + order, nil })
 	}()
-	for c, err := range db.Watch(ctx, replkv.Prefix("parcels/"), replkv.FromRevision(1)) {
+	for c, err := range db.Watch(ctx, replkv.Prefix("parcels/"), replkv.AfterRevision(ordered)) {
 		check(err)
 		fmt.Printf("%s\n", c.Events[0].Item.Value)
 		break
