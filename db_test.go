@@ -120,7 +120,7 @@ func TestSingleGrows(t *testing.T) {
 			return slices.ContainsFunc(b.Status().Members, func(m MemberStatus) bool { return m.ID == "b" && !m.Nonvoter })
 		})
 		if item, err := b.Get(t.Context(), "k"); err != nil || string(item.Value) != "v" {
-			t.Errorf("%+v, %v", item, err)
+			t.Errorf(`Get(k) on the new member = %+v, %v, want "v"`, item, err)
 		}
 		if m := b.Status().Members; len(m) != 2 || m[0].Addr != a.cfg.Addr {
 			t.Errorf("members: %+v", m)
@@ -356,7 +356,7 @@ func TestPeersWithDifferentTokens(t *testing.T) {
 		}
 		for _, db := range dbs {
 			if _, err := db.Set(context.Background(), "k", nil); !errors.Is(err, ErrNoLeader) || !errors.Is(err, ErrWrongCluster) {
-				t.Errorf("%s: %v", db.cfg.ID, err)
+				t.Errorf("Set on %s returned %v, want both ErrNoLeader and ErrWrongCluster", db.cfg.ID, err)
 			}
 		}
 	})
@@ -365,7 +365,7 @@ func TestPeersWithDifferentTokens(t *testing.T) {
 func TestLeaseTTLIsLimited(t *testing.T) {
 	db := openSingle(t, t.TempDir())
 	if _, err := db.Grant(t.Context(), MaxLongLeaseTTL+time.Second); !errors.Is(err, ErrInvalidArgument) {
-		t.Errorf("got %v", err)
+		t.Errorf("Grant above MaxLongLeaseTTL returned %v, want ErrInvalidArgument", err)
 	}
 }
 

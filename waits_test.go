@@ -105,7 +105,7 @@ func TestCallsEndWhileReadsHang(t *testing.T) {
 			select {
 			case err := <-done:
 				if !errors.Is(err, context.Canceled) || OutcomeOf(err) != OutcomeNotDone {
-					t.Errorf("got %v", err)
+					t.Errorf("the canceled call returned %v, want context.Canceled with OutcomeNotDone", err)
 				}
 			case <-time.After(time.Minute):
 				t.Error("the call did not return")
@@ -131,12 +131,12 @@ func TestAbandonedTxnStopsReading(t *testing.T) {
 		})
 		count := Txn{Then: []Op{{Kind: kv.OpGet, Range: All(), CountOnly: true}}}
 		if _, err := db.Txn(ctx, count); !errors.Is(err, context.Canceled) {
-			t.Errorf("got %v", err)
+			t.Errorf("the abandoned Txn returned %v, want context.Canceled", err)
 		}
 		synctest.Wait()
 		abandoned := reads.Swap(0)
 		if res, err := db.Txn(t.Context(), count); err != nil || res.Results[0].Count != coldKeys {
-			t.Fatalf("got %+v, %v", res, err)
+			t.Fatalf("Txn after the abandoned one = %+v, %v, want count %d", res, err, coldKeys)
 		}
 		if abandoned > reads.Load()/2 {
 			t.Errorf("the abandoned transaction took %d reads, and a whole one %d", abandoned, reads.Load())
@@ -190,7 +190,7 @@ func TestTxnThatWaitedForASlotIsWhole(t *testing.T) {
 			wg.Go(func() {
 				res, err := db.Txn(t.Context(), Txn{Then: []Op{{Kind: kv.OpGet, Range: All(), CountOnly: true, Reverse: reverse}}})
 				if err != nil || res.Results[0].Count != coldKeys {
-					t.Errorf("got %+v, %v", res, err)
+					t.Errorf("Txn that waited for a slot = %+v, %v, want count %d", res, err, coldKeys)
 				}
 			})
 		}

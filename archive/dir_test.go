@@ -17,7 +17,7 @@ import (
 func TestBuckets(t *testing.T) {
 	for name, b := range map[string]archive.Bucket{"directory": archive.Dir(filepath.Join(t.TempDir(), "a", "b")), "memory": &membucket.Bucket{}} {
 		if err := membucket.Check(t.Context(), b, 100_000); err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("the %s bucket fails the conformance check: %v", name, err)
 		}
 	}
 }

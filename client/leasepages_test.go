@@ -53,7 +53,7 @@ func TestLeasePagesAfterAnError(t *testing.T) {
 				}
 			}
 			if !errors.Is(last, c.want) || !slices.Equal(ids, c.ids) {
-				t.Errorf("after %v: %v, %v", c.cause, ids, last)
+				t.Errorf("LeasePages interrupted by %v = %v, %v, want %v, %v", c.cause, ids, last, c.ids, c.want)
 			}
 		})
 	}

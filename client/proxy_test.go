@@ -70,12 +70,12 @@ func TestAnswersOfProxies(t *testing.T) {
 				m, errMirror := kv.Table[int]{Store: c}.Mirror(t.Context())
 				for _, err := range []error{errAdd, errGet, errMirror} {
 					if status.Code(err) != test.final {
-						t.Fatalf("got %v", err)
+						t.Fatalf("Add, Get or Mirror through the proxy returned %v, want code %v", err, test.final)
 					}
 				}
 				if test.final == codes.OK {
 					if e, err := m.Get("n"); e.Value != 1 || err != nil {
-						t.Errorf("got %v, %v", e, err)
+						t.Errorf("the mirror's Get(n) = %v, %v, want the value 1", e, err)
 					}
 				}
 			})
@@ -89,7 +89,7 @@ func TestErrorsOfStreamThatHasBegun(t *testing.T) {
 		codes.Unauthenticated: false, codes.PermissionDenied: false, codes.Unimplemented: false, codes.ResourceExhausted: false,
 	} {
 		if err := decode(t.Context(), status.Error(code, "from a proxy"), true); resumable(err) != resumes {
-			t.Errorf("%v: got %v", code, err)
+			t.Errorf("code %v in an open stream decodes to %v, want resumable = %v", code, err, resumes)
 		}
 	}
 }
@@ -174,7 +174,8 @@ func TestRefusedCertificateEndsMirror(t *testing.T) {
 		began := time.Now()
 		_, err := kv.Table[int]{Store: w.client(t, Config{TLS: newAuthorities(t).Operator()}, "a")}.Mirror(t.Context())
 		if !errors.Is(err, kv.ErrNoLeader) || !permanent(err) || time.Since(began) > time.Second {
-			t.Errorf("got %v after %v", err, time.Since(began))
+			t.Errorf("Mirror with a refused certificate returned %v after %v, want a permanent ErrNoLeader within 1s",
+				err, time.Since(began))
 		}
 	})
 }

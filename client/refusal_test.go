@@ -26,7 +26,8 @@ func TestWhichRefusalsLast(t *testing.T) {
 	} {
 		err := unreached(c.tried, c.endpoints)
 		if !errors.Is(err, kv.ErrNoLeader) || permanent(err) != c.lasts || errors.Is(err, kv.ErrPermissionDenied) != c.denied || kv.HTTPStatus(err) != 503 {
-			t.Errorf("%s: %#v", name, err)
+			t.Errorf("%s: unreached = %#v, want ErrNoLeader with HTTP status 503, permanent = %v, denied = %v",
+				name, err, c.lasts, c.denied)
 		}
 	}
 }

@@ -37,7 +37,7 @@ func with(t testing.TB, keys ...string) *encrypt.Cipher {
 func TestNewRefusesWeakKeys(t *testing.T) {
 	for _, keys := range []string{"", " \n", "# only a comment", "hunter2", newKey + ",hunter2", "Plain", ",plain", " plain", "plain,", "# new key first\n," + oldKey, newKey + ", ,plain", strings.Repeat("ü", 32)} {
 		if _, err := encrypt.New(keys); !errors.Is(err, kv.ErrInvalidConfig) || strings.Contains(err.Error(), "hunter2") || strings.Contains(err.Error(), newKey) {
-			t.Errorf("%q: %v", keys, err)
+			t.Errorf("New(%q) returned %v, want an ErrInvalidConfig that reveals no key", keys, err)
 		}
 	}
 }
@@ -117,7 +117,7 @@ func TestGoldenValue(t *testing.T) {
 	data, err := hex.DecodeString(strings.TrimSpace(string(text)))
 	must(t, err)
 	if got, err := with(t, newKey).Decrypt(data); string(got) != "hello" {
-		t.Errorf("%q, %v", got, err)
+		t.Errorf(`Decrypt of the golden value = %q, %v, want "hello"`, got, err)
 	}
 	if fresh := with(t, newKey).Encrypt(nil); !bytes.Equal(fresh[:13], data[:13]) {
 		t.Errorf("new values begin with %x", fresh[:13])

@@ -78,7 +78,7 @@ func TestStepsLeaveNothingBehind(t *testing.T) {
 		p.tokens.Indexes = indexes
 		must(t, p.tokens.Build(ctx))
 		for problem, err := range p.tokens.Verify(ctx) {
-			t.Error(problem, err)
+			t.Errorf("Verify of the rebuilt indexes reported %v, %v, want no problem", problem, err)
 		}
 	})
 }
@@ -91,7 +91,7 @@ func wantOnly(t *testing.T, s kv.KV, c *encrypt.Cipher) {
 			t.Errorf("%q is in plain text", item.Key)
 		}
 		if _, err := c.Decrypt(item.Value); err != nil && encrypt.IsEncrypted(item.Value) {
-			t.Errorf("%q: %v", item.Key, err)
+			t.Errorf("cannot decrypt the value of %q: %v", item.Key, err)
 		}
 	}
 }

@@ -72,7 +72,8 @@ func TestMissingKeyIsToldFromBadValue(t *testing.T) {
 	item := kv.Item{Key: "k", Value: c.Encrypt([]byte(`"no number"`))}
 	for codec, wrongKey := range map[kv.Codec]bool{nil: true, plainCodec{}: true, c.Codec(plainCodec{}): false} {
 		if _, err := (kv.Table[int]{Codec: codec}).Decode(item, nil); !errors.Is(err, kv.ErrUndecodable) || errors.Is(err, encrypt.ErrWrongKey) != wrongKey {
-			t.Errorf("%T: %v", codec, err)
+			t.Errorf("Decode with codec %T returned %v, want ErrUndecodable with ErrWrongKey = %v",
+				codec, err, wrongKey)
 		}
 	}
 }

@@ -117,7 +117,7 @@ func TestNoMethodBypassesAuthorize(t *testing.T) {
 	addr, s := serveWith(t, db, etcd.Options{Authorize: func(context.Context, replkv.Access) error { return errors.New("no") }})
 	callAll(t, addr, s, func(method string, err error) {
 		if !strings.Contains(status.Convert(err).Message(), "permission denied") {
-			t.Errorf("%s: %v", method, err)
+			t.Errorf("%s returned %v, want permission denied", method, err)
 		}
 	})
 	if after := db.Status(); after.Revision != before || after.Leases != 0 {
@@ -130,7 +130,8 @@ func TestNoMethodWorksWithoutUser(t *testing.T) {
 	enableUsers(t, addr)
 	callAll(t, addr, s, func(method string, err error) {
 		if (err == nil) != (method == "AuthStatus") || status.Code(err) == codes.DeadlineExceeded {
-			t.Errorf("%s: %v", method, err)
+			t.Errorf("%s without a user returned %v, want success for AuthStatus and a refusal for all other methods",
+				method, err)
 		}
 	})
 }
@@ -190,7 +191,8 @@ func TestDeletedUserReadsNothing(t *testing.T) {
 		calls.Go(func() {
 			resp := responseTo(call.method)
 			if err := firstResponse(ann, conn, "/etcdserverpb."+call.method, call.req, resp); !errors.Is(rpctypes.Error(err), rpctypes.ErrInvalidAuthToken) {
-				t.Errorf("%s %v: %.200v, %v", call.method, call.req, resp, err)
+				t.Errorf("%s %v by a deleted user = %.200v, %v, want ErrInvalidAuthToken",
+					call.method, call.req, resp, err)
 			}
 		})
 		if call.method != "Lease/LeaseTimeToLive" { // it asks the leader before it asks Authorize
@@ -227,7 +229,7 @@ func TestObserverLosesPermission(t *testing.T) {
 	must[*pb.AuthUserDeleteResponse](t)(pb.NewAuthClient(conn).UserDelete(root, &pb.AuthUserDeleteRequest{Name: "ann"}))
 	proclaim("secret")
 	if r, err := observer.Recv(); status.Code(err) != codes.Unauthenticated {
-		t.Errorf("%v, %v", r, err)
+		t.Errorf("the observer of a deleted user received %v, %v, want Unauthenticated", r, err)
 	}
 }
 

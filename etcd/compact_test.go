@@ -58,7 +58,7 @@ func TestCompactKeepsSmallDeletion(t *testing.T) {
 	must[*clientv3.CompactResponse](t)(c.Compact(ctx, rev))
 	must[*clientv3.DefragmentResponse](t)(c.Defragment(ctx, addr))
 	if r := <-c.Watch(ctx, "k", clientv3.WithPrefix(), clientv3.WithRev(rev)); len(r.Events) != 2 {
-		t.Errorf("%+v", r)
+		t.Errorf("watch from the compacted revision = %+v, want 2 events", r)
 	}
 }
 
@@ -85,7 +85,7 @@ func TestCompactAtWatchLimit(t *testing.T) {
 	db := replkvtest.NewCluster(t, 1, replkvtest.WithConfig(func(_ int, cfg *replkv.Config) { cfg.MaxWatches = 1 })).DB(0)
 	c, ctx := connect(t, serve(t, db, etcd.Options{})), within(t, time.Minute)
 	if r := <-c.Watch(ctx, "other", clientv3.WithCreatedNotify()); !r.Created || r.Canceled {
-		t.Fatalf("%+v", r)
+		t.Fatalf("first response of the watch = %+v, want created and not canceled", r)
 	}
 	rev := must[*clientv3.PutResponse](t)(c.Put(ctx, "k", "1")).Header.Revision
 	must[*clientv3.PutResponse](t)(c.Put(ctx, "k", "2"))

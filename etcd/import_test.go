@@ -84,7 +84,8 @@ func TestImportedStore(t *testing.T) {
 	defer db.Close()
 	rev := must[replkv.Revision](t)(db.Set(ctx, "k", nil, replkv.IfRevision(5)))
 	if item := must[replkv.Item](t)(db.Get(ctx, "k")); rev <= compacted || item.CreateRevision != 2 || item.Version != 4 {
-		t.Errorf("%+v", item)
+		t.Errorf("imported k after a Set at revision %d = %+v, want a revision above %d, CreateRevision 2, Version 4",
+			rev, item, int64(compacted))
 	}
 	if err := db.Revoke(ctx, 7); err != nil {
 		t.Fatal(err)
@@ -101,6 +102,6 @@ func TestImportedStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	if all := readAll(ctx, t, c); all.Count != 2 || all.Kvs[1].Lease != 0 || all.Kvs[1].ModRevision != 5 {
-		t.Errorf("%v", all.Kvs)
+		t.Errorf("keys after compaction = %v, want 2, the second without a lease and with ModRevision 5", all.Kvs)
 	}
 }

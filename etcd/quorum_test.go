@@ -78,7 +78,7 @@ func TestFrozenStateOutlivesCompaction(t *testing.T) {
 	var keys string
 	for item, err := range state.Items(ctx) {
 		if err != nil || len(item.Value) != 600_000 {
-			t.Fatal(len(item.Value), err)
+			t.Fatalf("frozen item has %d bytes and error %v, want 600000 bytes and no error", len(item.Value), err)
 		}
 		if keys += item.Key; keys == "0" {
 			deleted := must[replkv.DeleteResult](t)(db.DeleteRange(ctx, replkv.All()))

@@ -68,7 +68,7 @@ func TestSnapshotHasTheLeasesOfTTLs(t *testing.T) {
 	}}
 	file, err := s.export(t)
 	if err != nil || s.log.Len() > 0 {
-		t.Fatal(err, &s.log)
+		t.Fatalf("export returned %v and logged %q, want no error and an empty log", err, &s.log)
 	}
 	for id, ttl := range want {
 		var l leasepb.Lease

@@ -71,7 +71,7 @@ func TestImportDirectoryOfEtcd(t *testing.T) {
 	for name, damaged := range map[string][]byte{"cut": outdated[:2*metaPages], "zeros": make([]byte, 2*metaPages),
 		"overwritten": append(bytes.Clone(outdated[:metaPages]), bytes.Repeat([]byte{0xff}, len(outdated)-metaPages)...)} {
 		if _, _, err := importFrom(t, write(alone, damaged)); !errors.Is(err, replkv.ErrCorrupt) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("import of a damaged file (%s) returned %v, want ErrCorrupt", name, err)
 		}
 	}
 }

@@ -82,7 +82,7 @@ func TestWatchFromRevisionOfRead(t *testing.T) {
 		defer db.Close()
 		conn := inMemory(t, db)
 		if r := firstAnswer(t, conn, readRevision(t, conn)); len(r.Events) != 1 || string(r.Events[0].Kv.Key) != "later" {
-			t.Error(r)
+			t.Errorf(`watch from the revision of a read = %v, want one event, for the key "later"`, r)
 		}
 	})
 }

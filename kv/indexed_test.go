@@ -106,13 +106,13 @@ func TestFind(t *testing.T) {
 			t.Errorf("count %d, %v", n, err)
 		}
 		if e, err := table.Lookup(ctx, "email", "b2@"); e.Key != "bob" || e.Value.Age != 9 || err != nil {
-			t.Errorf("%+v, %v", e, err)
+			t.Errorf("Lookup(email, b2@) = %+v, %v, want bob with age 9", e, err)
 		}
 
 		put(t, table, "ann", user{"new@", 1, nil})
 		res, err := table.Delete(ctx, "bob", kv.ReturnPrev())
 		if res.Deleted != 1 || res.Prev[0].Key != "bob" || err != nil {
-			t.Errorf("%+v, %v", res, err)
+			t.Errorf("Delete(bob) = %+v, %v, want 1 deleted and bob as the previous item", res, err)
 		}
 		wantKeys(t, table.Find(ctx, "email", kv.All()), "ann")
 		wantKeys(t, table.Find(ctx, "age", kv.All(), kv.AtRevision(before)), "c\x00\x01 bob ann")
@@ -170,7 +170,7 @@ func TestUnique(t *testing.T) {
 			must(t, errors.Join(in.Set("ann", user{Email: "other@"}), in.Set("bob", user{Email: "a@"})))
 			wantDuplicate(t, in.Set("cat", user{Email: "c@ a@", Age: 7}), kv.UniqueError{Index: "email", Value: "a@", Key: "cat", Holder: "bob"})
 			if e, err := in.Lookup("email", "a@"); e.Key != "bob" || err != nil {
-				t.Errorf("%+v, %v", e, err)
+				t.Errorf("Lookup(email, a@) in the transaction = %+v, %v, want bob", e, err)
 			}
 			return in.Delete("ann")
 		})
@@ -191,7 +191,7 @@ func TestIndexedConditions(t *testing.T) {
 			t.Errorf("previous item %+v", prev)
 		}
 		if res, err := table.Delete(ctx, "nobody"); res.Deleted != 0 || err != nil {
-			t.Errorf("%+v, %v", res, err)
+			t.Errorf("Delete of a missing record = %+v, %v, want 0 deleted and no error", res, err)
 		}
 		wantProblems(t, table)
 	})
@@ -419,7 +419,7 @@ func TestIndexedWriter(t *testing.T) {
 			more = 50
 		}
 		if got := load(t, table, 100+more, kv.IfAbsent()); got != (kv.BulkCounts{Written: int64(more), Skipped: 100}) {
-			t.Errorf("%+v", got)
+			t.Errorf("counts of a load with IfAbsent = %+v, want %d written and 100 skipped", got, more)
 		}
 
 		// The first batch gives up an address that the second one needs, but is slower.
@@ -437,7 +437,7 @@ func TestIndexedWriter(t *testing.T) {
 		err := w.Flush()
 		wantDuplicate(t, err, kv.UniqueError{Index: "email", Value: "5@", Key: "b", Holder: "5"})
 		if e, _ := errors.AsType[*kv.BulkError](err); *e.Refused != (kv.BulkWrite{Number: 4, Key: "b"}) || len(e.NotWritten) != 2 {
-			t.Errorf("%+v", *e)
+			t.Errorf("BulkError = %+v, want write 4 (key b) refused and 2 not written", *e)
 		}
 		wantKeys(t, table.Scan(ctx, kv.From("a")), "a big")
 		wantProblems(t, table)

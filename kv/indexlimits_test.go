@@ -69,7 +69,7 @@ func TestMarkedRecordsAreDeletedAboveTheQuota(t *testing.T) {
 			for way, remove := range ways {
 				s := kv.Sub(db, state+way+"/")
 				if err := remove(users(s), ctx); err != nil {
-					t.Errorf("%s, %s: %v", state, way, err)
+					t.Errorf("%s, %s: deletion above the quota failed: %v", state, way, err)
 					continue
 				}
 				wantKeys(t, users(s).Scan(ctx, kv.All()), "")

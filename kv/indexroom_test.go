@@ -47,7 +47,7 @@ func TestDeletionWithACopyAboveTheQuota(t *testing.T) {
 		must(t, users(kv.Sub(db, "Update")).Build(ctx)) // an Update leaves the copy
 		for name, remove := range deletions {
 			if err := remove(users(kv.Sub(db, name)), ctx); err != nil {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: deletion above the quota failed: %v", name, err)
 			}
 			wantKeys(t, users(kv.Sub(db, name)).Scan(ctx, kv.All()), "")
 		}

@@ -111,7 +111,7 @@ func TestListReadsOneRevision(t *testing.T) {
 	n := 0
 	for _, err := range kv.List(t.Context(), s, "", "/", kv.ReadAt(&at)) {
 		if _, failed := s.Set(t.Context(), fmt.Sprint("late", n), nil); err != nil || failed != nil {
-			t.Fatal(err, failed)
+			t.Fatalf("List returned %v and a Set during it returned %v, want no errors", err, failed)
 		}
 		n++
 	}
@@ -127,7 +127,7 @@ func TestClearRangeOfSub(t *testing.T) {
 		w.Set(fmt.Sprint("a/", n), nil)
 	}
 	if w.Set("b", nil); w.Flush() != nil {
-		t.Fatal(w.Flush())
+		t.Fatalf("Flush of the initial keys failed: %v", w.Flush())
 	}
 	if _, err := tenant.DeleteRange(t.Context(), kv.All()); !errors.Is(err, kv.ErrTooLarge) || !strings.Contains(err.Error(), "ClearRange") {
 		t.Errorf("DeleteRange: %v", err)

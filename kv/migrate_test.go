@@ -104,7 +104,8 @@ func TestMigrateNamesTheRecordThatStopsIt(t *testing.T) {
 		must(t, err)
 		garbage := stops("6+", -1, "")
 		if !errors.As(duplicate, new(*kv.UniqueError)) || !errors.Is(large, kv.ErrTooLarge) || !errors.Is(garbage, kv.ErrUndecodable) {
-			t.Error(duplicate, large, garbage)
+			t.Errorf("Migrate returned %v, then %v, then %v, want a UniqueError, ErrTooLarge and ErrUndecodable",
+				duplicate, large, garbage)
 		}
 		put(t, table, "6+", user{})
 		must(t, table.Migrate(ctx, "progress", tagged))
@@ -119,7 +120,7 @@ func TestMigrateTheLargestValue(t *testing.T) {
 		_, err := table.Set(t.Context(), "a", strings.Repeat("x", 1<<20-2))
 		must(t, errors.Join(err, table.Migrate(t.Context(), "progress", strings.ToUpper)))
 		if e, err := table.Get(t.Context(), "a"); !strings.HasPrefix(e.Value, "X") {
-			t.Errorf("%.10q, %v", e.Value, err)
+			t.Errorf("the migrated value begins with %.10q (error %v), want upper case", e.Value, err)
 		}
 	})
 }

@@ -26,10 +26,11 @@ func TestMirrorOutlivesItsStartAndSaysWhenItStops(t *testing.T) {
 		}
 		m.Close()
 		if e, err := m.Get("k"); e.Value != "v" || !errors.Is(err, context.Canceled) {
-			t.Errorf("got %v, %v", e, err)
+			t.Errorf(`Get(k) on a closed mirror = %v, %v, want "v" and context.Canceled`, e, err)
 		}
 		if _, err := m.Get("other"); !errors.Is(err, context.Canceled) || errors.Is(err, kv.ErrNotFound) {
-			t.Errorf("got %v", err)
+			t.Errorf("Get of a missing key on a closed mirror returned %v, want context.Canceled and not ErrNotFound",
+				err)
 		}
 	})
 }
@@ -73,7 +74,7 @@ func TestMirrorStaysCurrentAtMaxWatches(t *testing.T) {
 		defer cancel()
 		must(t, m.Await(ctx, rev))
 		if e, err := m.Get("k"); e.Value != "v" {
-			t.Errorf("got %v, %v", e, err)
+			t.Errorf(`Get(k) on a mirror beyond MaxWatches = %v, %v, want "v"`, e, err)
 		}
 	})
 }

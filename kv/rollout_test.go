@@ -225,7 +225,7 @@ func TestEveryRecordCanBeDeleted(t *testing.T) {
 		for key, u := range map[string]user{"panics": {}, "long": {Email: strings.Repeat("a", 70_000), Tags: []string{"a"}}, "many": {Tags: many}} {
 			put(t, kv.Table[user]{Store: s, Prefix: "users/"}, key, u)
 			if res, err := table.Delete(ctx, key); res.Deleted != 1 || err != nil {
-				t.Errorf("%s: %v", key, err)
+				t.Errorf("Delete(%s) = %+v, %v, want 1 deleted", key, res, err)
 			}
 		}
 	})

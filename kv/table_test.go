@@ -92,7 +92,7 @@ func TestTablePages(t *testing.T) {
 			for cursor := ""; got == "" || cursor != ""; {
 				page, next, err := table.Page(ctx, kv.From("1"), cursor, 3, opts...)
 				if cursor = next; err != nil || len(page) != 3 {
-					t.Fatal(page, err)
+					t.Fatalf("Page = %v, %v, want 3 records", page, err)
 				}
 				got += page[0].Key + page[1].Key + page[2].Key
 			}
@@ -107,7 +107,7 @@ func TestTablePages(t *testing.T) {
 			refused[int](t, kv.ErrInvalidCursor)(0, err)
 		}
 		if n, err := table.Count(ctx, kv.From("5")); n != 2 || err != nil {
-			t.Error(n, err)
+			t.Errorf("Count from key 5 = %d, %v, want 2", n, err)
 		}
 	})
 }
@@ -140,13 +140,15 @@ func TestMirror(t *testing.T) {
 		_, gone := m.Get("a")
 		_, bad := m.Get("c")
 		if !maps.Equal(first, map[string]int{"a": 1, "b": 2}) || !errors.Is(gone, kv.ErrNotFound) || !errors.Is(bad, kv.ErrUndecodable) || time.Since(began) > time.Second {
-			t.Error(first, gone, bad, time.Since(began))
+			t.Errorf("first All = %v, Get(a) = %v, Get(c) = %v after %v, want map[a:1 b:2], ErrNotFound, ErrUndecodable in 1s",
+				first, gone, bad, time.Since(began))
 		}
 		_, changed, _ = m.All()
 		stop()
 		<-changed
 		if last, _, stopped := m.All(); !maps.Equal(last, map[string]int{"b": 2}) || !errors.Is(stopped, context.Canceled) || m.Await(t.Context(), 100) == nil {
-			t.Error(last, stopped)
+			t.Errorf("All on a stopped mirror = %v, %v, want map[b:2], context.Canceled, and Await to fail",
+				last, stopped)
 		}
 	})
 }

@@ -59,7 +59,7 @@ func TestOnlyLostErrorsAreRefused(t *testing.T) {
 	} {
 		for _, err := range []error{refusal(c.value), refusal(envelope[fmt.Stringer]{Data: c.value})} {
 			if errors.Is(err, ErrInvalidArgument) != c.lost {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: refusal = %v, want ErrInvalidArgument = %v", name, err, c.lost)
 			}
 		}
 	}
@@ -69,7 +69,7 @@ func TestInterfaceIsReadAsAnotherType(t *testing.T) {
 	op, err := Table[envelope[fmt.Stringer]]{}.SetOp("k", envelope[fmt.Stringer]{Data: time.March})
 	e, err := Table[envelope[json.RawMessage]]{}.Decode(Item{Value: op.Value}, err)
 	if err != nil || string(e.Value.Data) != "3" {
-		t.Errorf("got %s: %v", e.Value.Data, err)
+		t.Errorf("time.March decoded as raw JSON = %s, %v, want 3", e.Value.Data, err)
 	}
 }
 
@@ -77,7 +77,7 @@ func TestLogsAreNotBinary(t *testing.T) {
 	for _, line := range []string{"\x1b[31mcaf\xe9\x1b[0m\n", "error:\x1b[1mcaf\xe9", "\fpage 2: caf\xe9", "0% caf\xe9\b\b\a\v", "\x1b[0m cut \xe2\x82",
 		"10% caf\xe9 ok\b\b\b", "\x1b]0;caf\xe9\a", "\x1b(Bcaf\xe9 au lait", "a log\x1bMcaf\xe9 1", "ok:\x1b[Kcaf\xe9."} {
 		if err := refusal(line); err != nil {
-			t.Errorf("%q: %v", line, err)
+			t.Errorf("the log line %q is refused with %v, want it accepted as text", line, err)
 		}
 	}
 }
@@ -102,7 +102,7 @@ func TestTupleKeysStayRefused(t *testing.T) {
 		}
 		want := !utf8.ValidString(key) && strings.ContainsFunc(key, func(r rune) bool { return r < ' ' && !strings.ContainsRune("\t\n\r", r) })
 		if err := refusal(key); (err != nil) != want {
-			t.Fatalf("%q: %v", key, err)
+			t.Fatalf("refusal(%q) = %v, want refused = %v", key, err, want)
 		}
 	}
 }
@@ -124,6 +124,6 @@ func TestNameOfAFieldKeepsNoText(t *testing.T) {
 		Failure error
 	}
 	if err := refusal(attempt{Failure: errors.New("timeout")}); !errors.Is(err, ErrInvalidArgument) {
-		t.Errorf("got %v", err)
+		t.Errorf("refusal of an error whose text is a field's name = %v, want ErrInvalidArgument", err)
 	}
 }

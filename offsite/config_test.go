@@ -78,7 +78,7 @@ func TestAge(t *testing.T) {
 	}
 	for _, text := range []string{"", "# nothing", key.String()[:50], "ssh-ed25519 AAAA"} {
 		if _, err := ParseAge(text); !errors.Is(err, replkv.ErrInvalidConfig) || strings.Contains(err.Error(), key.String()[20:40]) {
-			t.Errorf("%q: %v", text, err)
+			t.Errorf("ParseAge(%q) returned %v, want an ErrInvalidConfig that does not reveal the key", text, err)
 		}
 	}
 }

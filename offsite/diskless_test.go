@@ -22,7 +22,7 @@ func TestLossOfAllDirectories(t *testing.T) {
 	const maxLoss, patience = 5 * time.Second, 2 * time.Minute // the default of --archive-max-loss
 	s, command, key := newServer(t), filepath.Join(t.TempDir(), "replkv"), secret.Generate()
 	if out, err := exec.Command("go", "-C", "../cmd/replkv", "build", "-ldflags=-s -w", "-o", command, ".").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("building cmd/replkv failed: %v\n%s", err, out)
 	}
 	c, err := process.NewCluster(t.TempDir(), "a", "b", "c")
 	must(t, err)

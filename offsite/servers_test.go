@@ -41,7 +41,7 @@ func TestOnlyListingsAreEmpty(t *testing.T) {
 		for _, failed = range mocked(t, "http://s3.test", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, page) }).List(t.Context(), "", "") {
 		}
 		if (failed == nil) != isListing {
-			t.Errorf("%s: %v", page, failed)
+			t.Errorf("List with the response %s returned %v, want success = %v", page, failed, isListing)
 		}
 	}
 }
@@ -131,7 +131,7 @@ func TestCredentialsFileInHome(t *testing.T) {
 	c, err := S3Options{CredentialsFile: "~/keys"}.credentials(nil)
 	must(t, err)
 	if v, err := c.RetrieveWithCredContext(nil); err != nil || v.AccessKeyID != "id" {
-		t.Errorf("%q, %v", v.AccessKeyID, err)
+		t.Errorf(`access key ID from ~/keys = %q, %v, want "id"`, v.AccessKeyID, err)
 	}
 }
 
@@ -142,7 +142,7 @@ func TestDeletionOfMissingObject(t *testing.T) {
 			fmt.Fprintf(w, "<Error><Code>%s</Code></Error>", code)
 		})
 		if err := b.Delete(t.Context(), "name"); (err != nil) != fails {
-			t.Errorf("%s: %v", code, err)
+			t.Errorf("Delete with the response %s returned %v, want failure = %v", code, err, fails)
 		}
 	}
 }

@@ -36,7 +36,8 @@ func TestSetback(t *testing.T) {
 		{name: "postponed, but permanent", was: history{Attempts: 1}, err: errors.Join(Postpone(0), ErrPermanent), attempts: 1, dead: true},
 	} {
 		if s := (Queue[int]{}).setback(position{history: c.was}, c.err, c.interrupted); s.Attempts != c.attempts || s.Alone != c.alone || s.dead != c.dead {
-			t.Errorf("%s: %+v", c.name, s)
+			t.Errorf("%s: setback = %+v, want %d attempts, alone = %v, dead = %v",
+				c.name, s, c.attempts, c.alone, c.dead)
 		}
 	}
 }

@@ -148,7 +148,7 @@ func TestRefusalsEndWork(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			for _, err := range []error{q.Work(ctx, 1, newDiary().note), q.Every(ctx, "a", time.Hour, "")} {
 				if errors.Is(err, cause) != ends {
-					t.Errorf("%v: %v", code, err)
+					t.Errorf("Work or Every with code %v returned %v, want ended by that code = %v", code, err, ends)
 				}
 			}
 			cancel()
@@ -226,7 +226,7 @@ func TestSuspectAmongBusyWorkers(t *testing.T) {
 func TestPostpone(t *testing.T) {
 	onBoth(t, func(t *testing.T, q jobs) {
 		d := newDiary()
-		q.MaxAttempts, q.OnFailure = 1, func(f queue.Failure) { t.Errorf("%+v", f) }
+		q.MaxAttempts, q.OnFailure = 1, func(f queue.Failure) { t.Errorf("unexpected OnFailure call: %+v", f) }
 		enqueue(t, q, "a")
 		work(t, q, 1, func(ctx context.Context, j *job) error { d.note(ctx, j); return queue.Postpone(10 * time.Second) })
 		time.Sleep(25 * time.Second)

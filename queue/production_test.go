@@ -276,7 +276,8 @@ func TestEveryEndsWithItsStore(t *testing.T) {
 		db, began := replkvtest.Open(t), time.Now()
 		time.AfterFunc(time.Second, func() { db.Close() })
 		if err := (jobs{Store: db, Prefix: "q/"}).Every(t.Context(), "a", time.Hour, ""); !errors.Is(err, kv.ErrClosed) || time.Since(began) > 2*time.Second {
-			t.Errorf("%v after %v", err, time.Since(began))
+			t.Errorf("Every on a store that closes returned %v after %v, want ErrClosed within 2s",
+				err, time.Since(began))
 		}
 	})
 }

@@ -169,7 +169,7 @@ func TestFailures(t *testing.T) {
 		var mended atomic.Bool
 		stop := work(t, q, 1, func(ctx context.Context, j *job) error {
 			if (j.LastError == "") != (j.Attempt == 1) {
-				t.Errorf("%+v", j)
+				t.Errorf("job = %+v, want LastError to be empty on the first attempt and set on later ones", j)
 			}
 			switch j.Value {
 			case "panic":
@@ -228,7 +228,7 @@ func TestDefaultBackoff(t *testing.T) {
 		wantCounts(t, q, queue.Counts{Dead: 1})
 		for dead, err := range q.DeadLetters(t.Context()) {
 			if dead.Attempts != 10 || err != nil {
-				t.Errorf("%+v, %v", dead, err)
+				t.Errorf("dead letter = %+v, %v, want 10 attempts", dead, err)
 			}
 		}
 	})

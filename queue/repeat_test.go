@@ -152,7 +152,7 @@ func TestBadSchedules(t *testing.T) {
 	onBoth(t, func(t *testing.T, q jobs) {
 		for _, s := range []queue.Schedule{nil, queue.Interval(0), once(time.Now().Add(5 * time.Second)), once{}} {
 			if err := q.Repeat(t.Context(), "a", s, "a"); !errors.Is(err, kv.ErrInvalidArgument) {
-				t.Errorf("%v: %v", s, err)
+				t.Errorf("Repeat with the schedule %v returned %v, want ErrInvalidArgument", s, err)
 			}
 		}
 		wantValues(t, q, queue.Ready, "a")

@@ -35,7 +35,7 @@ func TestWrongKeyExcusesNoOtherFailure(t *testing.T) {
 	last := position{history: history{Attempts: 10}}
 	for _, err := range []error{encrypt.ErrChanged, errors.Join(encrypt.ErrWrongKey, encrypt.ErrChanged), errors.Join(encrypt.ErrWrongKey, ErrPermanent)} {
 		if s := (Queue[string]{}).setback(last, err, false); !s.dead {
-			t.Errorf("%v: %+v", err, s)
+			t.Errorf("setback after %v on the last attempt = %+v, want a dead job", err, s)
 		}
 	}
 }

@@ -224,7 +224,8 @@ func TestRangesCountTowardsTheCache(t *testing.T) {
 		}
 		stats := l.s.eng.Load().index.TestHooks().Stats()
 		if stats.Ranges == 0 || stats.YoungBytes < 400*stats.Ranges || stats.YoungBytes > stats.CacheBytes/2 {
-			t.Errorf("%+v", stats)
+			t.Errorf("index stats = %+v, want some ranges, and YoungBytes between 400 per range and half of CacheBytes",
+				stats)
 		}
 	})
 }

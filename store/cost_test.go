@@ -197,7 +197,7 @@ func TestCostOfFirstScan(t *testing.T) {
 		l.each(0, size, func(i int) *command.Op { return deleteOp(string(benchKey(i))) })
 		scan := func() {
 			if items, _, _, err := l.s.Scan(kv.All(), Page{}); err != nil || len(items) > 0 {
-				t.Fatal(items, err)
+				t.Fatalf("Scan after deleting all keys = %v, %v, want no items", items, err)
 			}
 		}
 		record("Scan after the deletions", l.visits(scan))
@@ -273,7 +273,8 @@ func TestMemo(t *testing.T) {
 			t.Helper()
 			_, err := l.s.Get(key+"new", 0)
 			if items, _, _, err2 := l.s.Scan(kv.All(), Page{}); err != nil || err2 != nil || len(items) != 1 {
-				t.Fatal(items, err, err2)
+				t.Fatalf("Scan = %v, %v and Get of the new key returned %v, want 1 item and no errors",
+					items, err2, err)
 			}
 		}
 		l.visits(func() { l.one(setOp(key+"new", "")); find() })
@@ -308,7 +309,8 @@ func TestCostOfBusyKey(t *testing.T) {
 				for _, reverse := range []bool{false, true} {
 					items, _, err2 := v.Scan(kv.All(), Page{Reverse: reverse})
 					if err != nil || err2 != nil || len(items) != 1 || !sameItem(items[0], item) || item.ModRevision != v.Revision() {
-						t.Fatal(item, items, err, err2)
+						t.Fatalf("Get = %v, %v and Scan = %v, %v, want the same single item, modified at the view's revision",
+							item, err, items, err2)
 					}
 				}
 				v.Close()
@@ -456,7 +458,7 @@ func TestCostOfManyQueues(t *testing.T) {
 			for q := range queues {
 				items, _, _, err := l.s.Scan(kv.Between(inboxKey(q, 0), inboxKey(q+1, 0)), Page{Limit: 1})
 				if err != nil || len(items) != 1 || items[0].Key != inboxKey(q, passed) {
-					t.Fatal(items, err)
+					t.Fatalf("head of queue %d = %v, %v, want only its entry %d", q, items, err, passed)
 				}
 			}
 		}

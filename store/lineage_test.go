@@ -34,13 +34,14 @@ func TestLineageLastsUntilFounding(t *testing.T) {
 	}
 	s := openMem(t, fs)
 	if got := s.State().Lineage(); got != testLineage {
-		t.Fatalf("%x", got)
+		t.Fatalf("lineage after reopening = %x, want %x", got, testLineage)
 	}
 	if err := s.Found([]byte("c"), []Ref{{"a", true}}); err != nil {
 		t.Fatal(err)
 	}
 	if mark, err := s.Landmark(); s.State().Lineage() != [16]byte{} || s.State().Format() != command.Format3 || mark != nil || err != nil {
-		t.Errorf("%+v, %x, %v", s.State(), mark, err)
+		t.Errorf("after Found: state = %+v, Landmark = %x, %v, want format 3, no lineage and no landmark",
+			s.State(), mark, err)
 	}
 }
 

@@ -47,7 +47,8 @@ func TestRecordedLog(t *testing.T) {
 	}
 	var log []recordedEntry
 	if err := json.NewDecoder(text).Decode(&log); err != nil || len(log) == 0 {
-		t.Fatal(len(log), err)
+		t.Fatalf("decoding the recorded log gave %d entries and error %v, want some entries and no error",
+			len(log), err)
 	}
 	s := openMem(t, vfs.NewMem())
 	for _, want := range log {

@@ -121,7 +121,7 @@ func (s *shop) wantTidy(when string) {
 	s.t.Helper()
 	s.arrange(math.MaxInt)
 	if err := s.x().Reclaim(s.t.Context(), 0); err != nil {
-		s.t.Fatalf("%s: %v", when, err)
+		s.t.Fatalf("Reclaim %s failed: %v", when, err)
 	}
 	if got := s.read(s.s); !maps.Equal(got, s.model()) {
 		s.t.Fatalf("%s, the store has %q", when, got)
@@ -308,7 +308,8 @@ func TestMergeAfterLoss(t *testing.T) {
 	item, err := s.s.Get(lost, 0)
 	run := layoutOf(s.s).Find(uint64(item.ModRevision), []byte(lost))
 	if err = errors.Join(err, s.s.eng.Load().DB.Delete(run.ID.AppendKey(nil, []byte(lost)), pebble.NoSync)); err != nil || run.ID == row.InPlace {
-		t.Fatal(run, err)
+		t.Fatalf("deleting the row of %s from run %v returned %v, want a run other than InPlace and no error",
+			lost, run, err)
 	}
 	s.change("order/4", "order/1")
 	s.compact()

@@ -107,7 +107,7 @@ func TestVerifyRefusesWhatRestoreRefuses(t *testing.T) {
 		"format 1": func() *unpacked { return streamWith(t) },
 	} {
 		if _, err := VerifyStream(bytes.NewReader(stream().pack())); err != nil {
-			t.Errorf("%s: %v", format, err)
+			t.Errorf("VerifyStream refuses an intact stream of %s: %v", format, err)
 		}
 		for what, change := range map[string]func(u *unpacked){
 			"no tables":             func(u *unpacked) { u.drop(".sst") },

@@ -212,7 +212,7 @@ func TestChangesAheadOfState(t *testing.T) {
 	newest := l.s.state.Swap(&before).Revision
 	for _, keys := range []kv.Range{kv.All(), kv.Key("k")} {
 		if page, err := l.s.Changes(ChangesQuery{After: newest, Keys: keys, Want: every}); err != nil || page.Through != newest {
-			t.Errorf("%v: %+v, %v", keys, page, err)
+			t.Errorf("Changes of %v = %+v, %v, want Through = %d", keys, page, err, newest)
 		}
 	}
 }

@@ -52,7 +52,7 @@ func TestPhasesCheckResults(t *testing.T) {
 	}
 	for _, p := range []phase{empty, loading, reading, sharing, writing} {
 		if results, err := run(p); err != nil || len(results) == 0 {
-			t.Fatalf("%s: %v, %v", p, results, err)
+			t.Fatalf("phase %s = %v, %v, want at least one result and no error", p, results, err)
 		}
 	}
 	store.short = true

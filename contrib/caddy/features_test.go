@@ -37,7 +37,7 @@ func TestOnlyTheImportGetsAnotherStorage(t *testing.T) {
 		runAs(t, line)
 		s, err := m.CertMagicStorage()
 		if _, ok := s.(*replkvcertmagic.Storage); ok != ordinary || err != nil {
-			t.Errorf("%s: got %T, %v", line, s, err)
+			t.Errorf("%s: CertMagicStorage = %T, %v, want no error and ordinary storage = %v", line, s, err, ordinary)
 		}
 	}
 }

@@ -88,7 +88,7 @@ func TestLifeCycle(t *testing.T) {
 	has := func(s certmagic.Storage) {
 		t.Helper()
 		if content, err := s.Load(ctx, "pki/root"); string(content) != "root" {
-			t.Fatalf("got %q, %v", content, err)
+			t.Fatalf(`Load(pki/root) = %q, %v, want "root"`, content, err)
 		}
 	}
 	first, s := open(lines)

@@ -92,7 +92,7 @@ func mustRun(t *testing.T, cmd *exec.Cmd) string {
 	t.Helper()
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		t.Fatalf("%s: %v\n%s", cmd, err, out)
+		t.Fatalf("command %s failed: %v\n%s", cmd, err, out)
 	}
 	return string(out)
 }
@@ -335,7 +335,7 @@ func (w *world) step(heading string, number int, s *server) {
 		// The output goes to a file, because a process that stays would keep a pipe open.
 		if err := s.program("sh", "-c", w.local.Replace(found[1])+" >>steps.log 2>&1").Run(); err != nil {
 			log, _ := os.ReadFile(filepath.Join(s.home, "steps.log"))
-			w.t.Fatalf("%s: %v\n%s", found[1], err, log)
+			w.t.Fatalf("the README's command %q failed: %v\n%s", found[1], err, log)
 		}
 	}
 }

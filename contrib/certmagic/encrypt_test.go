@@ -42,7 +42,8 @@ func loadMarks(t *testing.T, s *replkvcertmagic.Storage) {
 		content, err := s.Load(t.Context(), name)
 		info, statErr := s.Stat(t.Context(), name)
 		if string(content) != mark || info.Size != int64(len(mark)) {
-			t.Errorf("%s: %q, %+v, %v", name, content, info, errors.Join(err, statErr))
+			t.Errorf("Load and Stat of %s = %q, %+v, %v, want %q and size %d",
+				name, content, info, errors.Join(err, statErr), mark, len(mark))
 		}
 	}
 }

@@ -191,7 +191,7 @@ func TestImportedAuthorityIsWrittenAtOnce(t *testing.T) {
 	withServers(t, func(t *testing.T, c *servers) {
 		check(t, c.at[0].Store(t.Context(), rootCert, []byte("imported")))
 		if got, err := c.at[1].Load(t.Context(), rootCert); string(got) != "imported" {
-			t.Errorf("%q, %v", got, err)
+			t.Errorf(`Load of the root certificate on another server = %q, %v, want "imported"`, got, err)
 		}
 	})
 }

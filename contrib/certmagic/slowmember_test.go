@@ -223,7 +223,7 @@ func TestUnsavedFirstOrderGivesWayToARevocation(t *testing.T) {
 		check(t, errors.Join(s.Unlock(ctx, lock), other.Store(ctx, site+".crt", nil), other.Delete(ctx, path.Dir(site)), s.Lock(ctx, lock)))
 		defer s.Unlock(ctx, lock)
 		if got, err := s.Load(ctx, site+".crt"); !errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("got %q, %v", got, err)
+			t.Errorf("Load of the revoked certificate = %q, %v, want fs.ErrNotExist", got, err)
 		}
 	})
 }

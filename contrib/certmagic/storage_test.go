@@ -114,7 +114,8 @@ func TestWithoutQuorum(t *testing.T) {
 		for range 100 {
 			for name, want := range map[string]error{"certificates/ca/site/site.crt": nil, "pki/root.crt": nil, "certificates/other/site/site.key": fs.ErrNotExist, "ocsp/site": fs.ErrNotExist} {
 				if _, err := s.Load(ctx, name); !errors.Is(err, want) || s.Exists(ctx, name) != (want == nil) {
-					t.Fatalf("%s: %v", name, err)
+					t.Fatalf("Load(%s) without a quorum returned %v, want %v and Exists = %v",
+						name, err, want, want == nil)
 				}
 			}
 			if s.Store(ctx, "ocsp/site", nil) == nil {
@@ -185,7 +186,7 @@ func TestLostLock(t *testing.T) {
 			}
 		}
 		if content, err := c.at[2].Load(ctx, file); string(content) != "second" {
-			t.Errorf("got %q, %v", content, err)
+			t.Errorf(`Load after a Delete under the lost lock = %q, %v, want "second"`, content, err)
 		}
 		check(t, second.Unlock(ctx, name))
 		check(t, first.RenewLockLease(ctx, name, 0)) // certmagic's next attempt

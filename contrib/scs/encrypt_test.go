@@ -63,7 +63,8 @@ func TestWrongKeyIsNoMiss(t *testing.T) {
 		_, all := reader.All()
 		for _, err := range []error{find, all, reader.Delete("a")} {
 			if !errors.Is(err, c.want) {
-				t.Errorf("%+v: %v", c, err)
+				t.Errorf("Find, All or Delete with keys %q of a session written with %q returned %v, want %v",
+					c.reader, c.writer, err, c.want)
 			}
 		}
 		has(t, writer, "map[a:[1]]")

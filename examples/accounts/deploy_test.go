@@ -102,7 +102,7 @@ func TestRollingDeploy(t *testing.T) {
 					}
 					defer res.Body.Close()
 					if body, _ := io.ReadAll(res.Body); res.StatusCode != http.StatusOK {
-						t.Errorf("%s: %s", res.Status, body)
+						t.Errorf("response during the deployment = %s: %s, want 200 OK", res.Status, body)
 					}
 					return
 				}
@@ -119,7 +119,7 @@ func TestRollingDeploy(t *testing.T) {
 					call(n+1, func(url string, r *replica) (*http.Response, error) {
 						if len(r.accounts.Indexes) == 3 {
 							if _, err := r.accounts.Lookup(t.Context(), "name", name); err != nil {
-								t.Errorf("%s: %v", name, err)
+								t.Errorf("Lookup of the new account %s by name failed: %v", name, err)
 							}
 						}
 						return web.Get(url + "/" + name + "@example.com")

@@ -69,7 +69,7 @@ func sourceOf(t *testing.T, module string, dirs []string) string {
 	list.Dir = root
 	out, err := list.Output()
 	if err != nil {
-		t.Fatalf("%s: %v", module, err)
+		t.Fatalf("go list cannot locate the module %s: %v", module, err)
 	}
 	var source strings.Builder
 	files := os.DirFS(strings.TrimSpace(string(out)))

@@ -20,7 +20,7 @@ func TestQuotaLimits(t *testing.T) {
 		{diskQuota{hardBlocks: 4, softBlocks: 1, usedBytes: 2000, softInodes: 9}, Limit{QuotaBytes, 0, 1024}, Limit{QuotaInodes, 9, 9}},
 	} {
 		if bytes, inodes := Limits(withQuota{NewMem(), c.quota}, "."); bytes != c.bytes || inodes != c.inodes {
-			t.Errorf("%+v: got %v and %v", c.quota, bytes, inodes)
+			t.Errorf("Limits with quota %+v = %v, %v, want %v, %v", c.quota, bytes, inodes, c.bytes, c.inodes)
 		}
 	}
 }

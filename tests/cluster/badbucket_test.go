@@ -202,7 +202,7 @@ func TestVerifyArchive(t *testing.T) {
 		c.archived()
 		b.SetFaults(func(verb, name string) membucket.Fault {
 			if verb == "put" || verb == "delete" {
-				t.Errorf("%s %s", verb, name)
+				t.Errorf("unexpected %s of %s: VerifyArchive must not change the bucket", verb, name)
 			}
 			return membucket.None
 		})

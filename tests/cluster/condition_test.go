@@ -85,7 +85,8 @@ func TestOnlyRightCopyOutlastsDamage(t *testing.T) {
 		<-time.After(100 * electionTimeout)
 		c.wantBalance(1)
 		if s := c.DB(1).Status(); s.Repair.Repairs > 0 || s.Comparison.Difference == nil || s.Health.State != replkv.Degraded {
-			t.Fatalf("%+v, %+v, %v", s.Repair, s.Comparison, s.Health)
+			t.Fatalf("member 1 has repair %+v, comparison %+v, health %v, want no repairs, a difference and degraded health",
+				s.Repair, s.Comparison, s.Health)
 		}
 		c.Restart(2)
 		c.wantRepaired(0)

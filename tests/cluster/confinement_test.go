@@ -84,7 +84,8 @@ func TestCredentialWritesNeedFormat4(t *testing.T) {
 	withGuarded(t, func(t *testing.T, c *guarded) {
 		_, err := c.as("mail", time.Hour).Set(t.Context(), "mail/k", nil)
 		if !errors.Is(err, kv.ErrPermissionDenied) || !strings.Contains(err.Error(), "replkv upgrade") {
-			t.Errorf("got %v", err)
+			t.Errorf(`Set with a credential below format 4 returned %v, want ErrPermissionDenied naming "replkv upgrade"`,
+				err)
 		}
 	}, (*Cluster).runOld)
 }

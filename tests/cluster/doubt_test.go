@@ -90,7 +90,7 @@ func TestShutdownWithDoubtedBase(t *testing.T) {
 			c.in.At(i).Down = true
 		}
 		if err := errors.Join(errs...); err == nil || !strings.Contains(err.Error(), "may have a wrong value") {
-			t.Errorf("got %v", errs)
+			t.Errorf(`the members' Shutdown calls returned %v, want an error containing "may have a wrong value"`, errs)
 		}
 		if got, err := cluster.RestoreArchive(t.Context(), archive.Source{Bucket: b}); err != nil || string(got.Items[0].Value) != "1" {
 			t.Errorf("the restore has %+v and the error %v", got, err)

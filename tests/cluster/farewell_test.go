@@ -60,7 +60,8 @@ func TestShutdownOfAll(t *testing.T) {
 				b.SetFaults(nil)
 				err := errors.Join(errs...)
 				if test.failures > 0 && (errs[leader] == nil || !strings.Contains(errs[leader].Error(), membucket.ErrFault.Error())) || errors.Is(err, context.DeadlineExceeded) {
-					t.Errorf("got %v", errs)
+					t.Errorf("Shutdown errors = %v, want no timeout and, in a long outage, the bucket's error from leader %d",
+						errs, leader)
 				}
 				if test.failures == 0 && (archivedRevision(t, b) != rev || err != nil && strings.Contains(err.Error(), "archive")) {
 					t.Errorf("the archive has revision %d of %d: %v", archivedRevision(t, b), rev, err)
@@ -106,7 +107,8 @@ func TestShutdownGoesByLastListing(t *testing.T) {
 				db.Close()
 			}
 			if err := db.Shutdown(t.Context()); (err != nil) != test.writes || time.Since(began) > 5*time.Second {
-				t.Errorf("%+v: got %v after %v", test, err, time.Since(began))
+				t.Errorf("%+v: Shutdown returned %v after %v, want failure = %v within 5s",
+					test, err, time.Since(began), test.writes)
 			}
 		})
 	}

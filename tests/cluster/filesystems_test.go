@@ -64,7 +64,7 @@ type stateErrors struct{ t *testing.T }
 
 func (w stateErrors) Write(p []byte) (int, error) {
 	if bytes.Contains(p, []byte(`msg="state:`)) {
-		w.t.Errorf("%s", p)
+		w.t.Errorf("the state logged an unexpected error: %s", p)
 	}
 	return len(p), nil
 }

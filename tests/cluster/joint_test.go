@@ -149,7 +149,8 @@ func TestRestoreBelowFormat4WaitsForBase(t *testing.T) {
 		}
 		b.SetFaults(nil)
 		if err := db.Ready(t.Context()); err != nil || db.Status().Archive.Base.Revision == 0 || !c.passesReadyz(0) {
-			t.Errorf("got %v and %+v", err, db.Status().Archive)
+			t.Errorf("with a working bucket, Ready = %v and archive = %+v, want nil, a base and a passing /readyz",
+				err, db.Status().Archive)
 		}
 		for _, name := range b.Names(".json") {
 			if !strings.Contains(string(b.Read(name)), `"version":1`) {

@@ -66,7 +66,7 @@ func TestNewAddresses(t *testing.T) {
 		_, move := replkv.Open(founder(old, addr))
 		for way, err := range map[string]error{"found": found, "restore": restore, "recover": recovered, "move": move} {
 			if !errors.Is(err, replkv.ErrInvalidConfig) {
-				t.Fatalf("%s at %s: %v", way, addr, err)
+				t.Fatalf("%s at the invalid address %s returned %v, want ErrInvalidConfig", way, addr, err)
 			}
 		}
 		if _, err := os.Stat(dir); err == nil {

@@ -64,6 +64,6 @@ func TestPeersRestoreAndListen(t *testing.T) {
 	check(err)
 	defer remote.Close()
 	if item, err := remote.Get(t.Context(), "key"); err != nil || string(item.Value) != "value" {
-		t.Fatalf("got %q, %v", item.Value, err)
+		t.Fatalf(`Get(key) from the restored member = %q, %v, want "value"`, item.Value, err)
 	}
 }

@@ -28,7 +28,7 @@ func TestProtectionOrNoStart(t *testing.T) {
 			db.Close()
 		}
 		if !errors.Is(err, replkv.ErrInvalidConfig) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Open returned %v, want ErrInvalidConfig", name, err)
 		}
 	}
 }

@@ -163,7 +163,8 @@ func TestLockTimeout(t *testing.T) {
 		began := time.Now()
 		cfg.LockTimeout = 2 * time.Second
 		if _, err := replkv.Open(cfg); !errors.Is(err, replkv.ErrDirLocked) || time.Since(began) != cfg.LockTimeout {
-			t.Errorf("after %v: %v", time.Since(began), err)
+			t.Errorf("Open of a locked directory took %v and returned %v, want ErrDirLocked after %v",
+				time.Since(began), err, cfg.LockTimeout)
 		}
 		second, err := replkv.Open(cfg)
 		noErrors(t, err)

@@ -131,7 +131,7 @@ func TestReplicasFoundOnceAllAnswer(t *testing.T) {
 		c.settles(3, "m0 m1 m2 (m3)")
 		c.writes(3, "through a spare")
 		if s := c.DB(3).Status(); s.Format != s.NewestFormat || s.Lineage == [16]byte{} || s.Lineage != c.DB(0).Status().Lineage || s.Addr != "m3:1" {
-			t.Errorf("%+v", s)
+			t.Errorf("status of the spare = %+v, want the newest format, the nonzero lineage of m0 and address m3:1", s)
 		}
 	})
 }

@@ -99,12 +99,13 @@ func TestShutdownKeepsTheQuorum(t *testing.T) {
 				if !succeeded {
 					c.kill(0)
 					if !errors.Is(err, replkv.ErrNoSuccessor) || took < 25*time.Second || took > 30*time.Second {
-						t.Errorf("after %v: %v", took, err)
+						t.Errorf("Shutdown without a successor took %v and returned %v, want ErrNoSuccessor after 25s to 30s",
+							took, err)
 					}
 					return
 				}
 				if c.writes(0, "afterwards"); err != nil || took > 20*time.Second {
-					t.Errorf("after %v: %v", took, err)
+					t.Errorf("Shutdown with a successor took %v and returned %v, want nil within 20s", took, err)
 				}
 			})
 		})
@@ -253,7 +254,8 @@ func TestVotersWithoutEffect(t *testing.T) {
 			t.Fatal(err)
 		}
 		if h := c.within(0, replkv.Degraded, "Voters has no effect"); h.Cause != replkv.CauseFormat || !strings.Contains(h.Advice, "raise the format") {
-			t.Errorf("%+v", h)
+			t.Errorf("health = %+v with cause %q and advice %q, want CauseFormat and advice to raise the format",
+				h, h.Cause, h.Advice)
 		}
 	})
 }

@@ -135,7 +135,7 @@ func TestArchiveFollowsRunningTime(t *testing.T) {
 		time.Sleep(time.Hour)
 		r, err := cluster.RestoreArchive(t.Context(), archive.Source{Bucket: cfg.Archive.Bucket})
 		if err != nil || len(r.Leases) != 3 {
-			t.Fatalf("%v, %v", r.Leases, err)
+			t.Fatalf("restored leases = %v, %v, want 3 leases", r.Leases, err)
 		}
 		if left := r.Leases[0].Remaining; left < time.Hour-time.Second || left > time.Hour+11*time.Minute {
 			t.Errorf("%v are left", left)

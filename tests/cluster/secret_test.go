@@ -284,7 +284,7 @@ func TestSecretAdmitsOnlyItsHolders(t *testing.T) {
 		c.start(0, 1, 2)
 		holder := c.dial(c.secret, 1)
 		if item, err := holder.Get(t.Context(), "key"); err != nil || string(item.Value) != "value" {
-			t.Fatalf("got %q, %v", item.Value, err)
+			t.Fatalf(`Get(key) by a holder of the secret = %q, %v, want "value"`, item.Value, err)
 		}
 		var backup bytes.Buffer
 		_, err := holder.Backup(t.Context(), &backup)
@@ -361,7 +361,7 @@ func TestErrorsSayWhyThereIsNoLeader(t *testing.T) {
 		_, errs["Members"] = db.Members(short())
 		for call, err := range errs {
 			if !errors.Is(err, replkv.ErrNoLeader) || !strings.Contains(err.Error(), "different secret") {
-				t.Errorf("%s: %v", call, err)
+				t.Errorf(`%s returned %v, want an ErrNoLeader containing "different secret"`, call, err)
 			}
 		}
 		c.stop(1)

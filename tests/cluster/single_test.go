@@ -275,7 +275,7 @@ func TestCachedReadsAllocateLittle(t *testing.T) {
 		}},
 	} {
 		if err := test.read(); !errors.Is(err, test.want) {
-			t.Fatalf("%s: %v", name, err)
+			t.Fatalf("%s returned %v, want %v", name, err, test.want)
 		}
 		n := math.Inf(1)
 		for try := 0; try < 3 && n > test.most; try++ { // the store's background work after Open is counted too

@@ -329,7 +329,7 @@ func TestRestoreChecksWholeChunk(t *testing.T) {
 		r, err := timeline.Decompress(bytes.NewReader(b.Read(name)))
 		content, readErr := io.ReadAll(r)
 		if err != nil || readErr != nil {
-			t.Fatal(err, readErr)
+			t.Fatalf("Decompress of the chunk returned %v and reading it returned %v, want no errors", err, readErr)
 		}
 		content = bytes.Replace(content, []byte(name), []byte(forged), 1)
 		sum := crc32.New(crc32.MakeTable(crc32.Castagnoli))

@@ -110,7 +110,7 @@ func (s *troubled) await(when string, check func() error) {
 		if err := check(); err == nil {
 			return
 		} else if time.Now().After(end) {
-			s.t.Fatalf("%s: %v", when, err)
+			s.t.Fatalf("the check %s still fails after 2 minutes: %v", when, err)
 		}
 	}
 }

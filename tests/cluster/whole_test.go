@@ -159,7 +159,7 @@ func TestRecoverSavesTheStateWithoutALog(t *testing.T) {
 		}
 		for who, err := range judgments(t, fs) {
 			if err == nil || !strings.Contains(err.Error(), "the log is missing") {
-				t.Errorf("%s: %v", who, err)
+				t.Errorf(`%s returned %v, want an error containing "the log is missing"`, who, err)
 			}
 		}
 		if n, err := openedKeys(t.Context(), singleOn(fs, "new")); n != wholeKeys || err != nil {

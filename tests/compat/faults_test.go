@@ -172,7 +172,7 @@ func TestDamagedTables(t *testing.T) {
 				refused++
 				check(t, changes(before, contents(t, mem, "data"), "identity"))
 			default:
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("conversion with a flipped bit in %s returned %v, want nil or ErrCorrupt", name, err)
 			}
 		}
 	}

@@ -74,7 +74,7 @@ func reserve(t *testing.T, n int) (addrs []string) {
 func runCommand(t *testing.T, module, pkg string, args ...string) *process.Process {
 	program := filepath.Join(t.TempDir(), "program")
 	if out, err := exec.Command("go", "-C", filepath.Join("../..", module), "build", "-ldflags=-s -w", "-o", program, pkg).CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("building %s in %s failed: %v\n%s", pkg, module, err, out)
 	}
 	p, err := process.Start(exec.Command("sh", append([]string{"-c", fmt.Sprintf(`ulimit -n %d && exec "$0" "$@"`, commandFiles), program}, args...)...))
 	if err != nil {
@@ -118,7 +118,7 @@ func floodEveryPort(t *testing.T, p *process.Process, addrs []string, use func(c
 				return
 			}
 			if time.Sleep(100 * time.Millisecond); ctx.Err() != nil {
-				t.Fatalf("%s: %v\n%s", when, failed, &p.Log)
+				t.Fatalf("%s: ordinary requests still fail after %v: %v\n%s", when, patience, failed, &p.Log)
 			}
 		}
 	}
@@ -138,7 +138,7 @@ func floodEveryPort(t *testing.T, p *process.Process, addrs []string, use func(c
 		for i := range len(addrs) * (commandFiles + 64) {
 			conn, err := net.DialTimeout("tcp", addrs[i%len(addrs)], 10*time.Second)
 			if err != nil {
-				t.Fatalf("%s: %v", manner, err)
+				t.Fatalf("%s: cannot open connection %d of the flood: %v", manner, i, err)
 			}
 			io.WriteString(conn, sent)
 			conns = append(conns, conn)

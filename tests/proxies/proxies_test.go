@@ -82,7 +82,7 @@ func TestProxies(t *testing.T) {
 	}
 	node := filepath.Join(t.TempDir(), "node")
 	if out, err := exec.Command("go", "build", "-o", node, "../../examples/node").CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("building examples/node failed: %v: %s", err, out)
 	}
 	for name, proxy := range map[string]struct{ config, flags string }{"nginx": {nginxConfig, "-e stderr -c"}, "haproxy": {haproxyConfig, "-db -f"}} {
 		t.Run(name, func(t *testing.T) {

@@ -14,7 +14,7 @@ func TestLifetimeHasBothBounds(t *testing.T) {
 		ok              bool
 	}{{true, 5, 6, true}, {false, 8, 9, false}, {false, 9, 10, true}, {true, 20, 30, true}, {true, 22, 23, false}} {
 		if err := l.judge(tt.there, at(tt.asked), at(tt.answered)); (err == nil) != tt.ok {
-			t.Errorf("%+v: %v", tt, err)
+			t.Errorf("judge for %+v = %v, want accepted = %v", tt, err, tt.ok)
 		}
 	}
 }

@@ -68,7 +68,7 @@ func number(t *testing.T, variable string) (n uint64, set bool) {
 	text := os.Getenv(variable)
 	n, err := strconv.ParseUint(text, 10, 64)
 	if err != nil && text != "" {
-		t.Fatalf("%s: %v", variable, err)
+		t.Fatalf("%s must be an unsigned integer: %v", variable, err)
 	}
 	return n, text != ""
 }

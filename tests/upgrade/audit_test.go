@@ -38,7 +38,7 @@ func (s *site) audit() {
 		db := s.dial(m.Addr)
 		got := s.collect(db.Scan(s.t.Context(), kv.Prefix(""), kv.AtRevision(rev)))
 		if err := errors.Join(l.checkContents(got, rev), s.checkIndex(offers(db), rev), db.Close()); err != nil {
-			s.t.Fatalf("%s: %v", s.runs[m], err)
+			s.t.Fatalf("audit of the contents and index of %s failed: %v", s.runs[m], err)
 		}
 	}
 	for problem, err := range offers(s.db).Verify(s.t.Context()) {

@@ -31,7 +31,7 @@ func mustRun(t *testing.T, dir string, args ...string) {
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%q: %v\n%s", args, err, out)
+		t.Fatalf("command %q failed: %v\n%s", args, err, out)
 	}
 }
 

@@ -52,7 +52,7 @@ func newSite(op operator, name string) *site {
 func (s *site) must(err error) {
 	s.t.Helper()
 	if err != nil {
-		s.t.Fatalf("%s: %v", s.name, err)
+		s.t.Fatalf("unexpected error at site %s: %v", s.name, err)
 	}
 }
 

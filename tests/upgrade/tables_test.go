@@ -104,7 +104,8 @@ func TestIndexesBesideFormat2(t *testing.T) {
 			err = table.Build(ctx)
 		}
 		if err != nil || answer != "[]" {
-			t.Fatalf("seed %d: %v, %s", seed, err, answer)
+			t.Fatalf("seed %d: a write or Build returned %v in this release and %s in the earlier one, want nil and []",
+				seed, err, answer)
 		}
 		ready[oldFinds(value)]++
 	}
@@ -121,7 +122,7 @@ func TestIndexesBesideFormat2(t *testing.T) {
 	}
 	must(t, w.Flush())
 	if got := old("x build m299"); got != "paused" {
-		t.Fatal(got)
+		t.Fatalf(`the earlier release's Build up to m299 answered %q, want "paused"`, got)
 	}
 	_, err := without.Set(ctx, "a", "late")
 	must(t, err)

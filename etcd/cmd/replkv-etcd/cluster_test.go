@@ -53,7 +53,7 @@ func TestDiscoverySRV(t *testing.T) {
 		addrs = append(addrs, m.Addr)
 	}
 	if err != nil || !slices.Equal(addrs, []string{"b.example.test:2", "a.example.test:1"}) {
-		t.Errorf("got %q, %v", addrs, err)
+		t.Errorf("discovered addresses = %q, %v, want b.example.test:2, then a.example.test:1", addrs, err)
 	}
 	if _, err := configFrom(flags...); err == nil || !strings.Contains(err.Error(), "found no members") {
 		t.Errorf("without records: %v", err)

@@ -128,7 +128,7 @@ peer-transport-security:
 		"discovery-endpoints: [a, b]":        "--discovery-endpoints is not supported",
 	} {
 		if _, err := configFrom("--config-file", writeFile(t, file, content)); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v", content, err)
+			t.Errorf("config file %q: got %v, want an error containing %q", content, err, want)
 		}
 	}
 }
@@ -139,7 +139,8 @@ func TestIgnoredSettingsAreLoggedOnce(t *testing.T) {
 		"--experimental-watch-progress-notify-interval=5s --discovery-password=secret --log-format=json --log-outputs=stdout,"+file),
 		envOf("ETCD_ENABLE_V2=true", "ETCD_VERSION=3.5.9", "ETCD_PORT=tcp://10.0.0.1:2379"), io.Discard)
 	if err != nil || len(rest) > 0 || o.version || o.etcd.ProgressInterval != 5*time.Second {
-		t.Fatalf("got %+v, %q, %v", o, rest, err)
+		t.Fatalf("parse = %+v, %q, %v, want a progress interval of 5s, version unset and no arguments left",
+			o, rest, err)
 	}
 	var stdout, stderr bytes.Buffer
 	log, closeLog, err := o.log.open(&stdout, &stderr)
@@ -170,7 +171,8 @@ func TestLogRotation(t *testing.T) {
 	l := logFlags{outputs: filepath.Join(dir, "log") + "," + filepath.Join(dir, "log", "impossible"), rotate: true, rotation: `{"maxsize": 1}`}
 	log, closeLog, err := l.open(io.Discard, &stderr)
 	if err != nil || !strings.Contains(stderr.String(), "logging to stderr instead") {
-		t.Fatalf("got %v, %s", err, &stderr)
+		t.Fatalf("opening an impossible log file returned %v and printed %q, want no error and a fallback to stderr",
+			err, &stderr)
 	}
 	defer closeLog()
 	for range 2 {
@@ -200,7 +202,7 @@ func TestRangesOfEtcd(t *testing.T) {
 func TestLimitsReachTheStore(t *testing.T) {
 	cfg, err := configFrom("--max-watches=7", "--auto-compaction-mode=revision", "--auto-compaction-retention=1000")
 	if err != nil || cfg.MaxWatches != 7 || cfg.HistoryRevisions != 1001 || cfg.CompactionInterval != 5*time.Minute {
-		t.Errorf("got %+v, %v", cfg, err)
+		t.Errorf("config = %+v, %v, want MaxWatches 7, HistoryRevisions 1001, CompactionInterval 5m", cfg, err)
 	}
 	for text, want := range map[string]time.Duration{"0": 5 * time.Minute, "20": 20 * time.Second, "1h": time.Hour} {
 		if o, _, err := parse([]string{"--auth-token-ttl", text}, noEnv, io.Discard); err != nil || o.etcd.TokenTTL != want {
@@ -278,7 +280,8 @@ func TestStoreDir(t *testing.T) {
 		err := o.chooseDir(false, quiet)
 		got := o.dir
 		if want == "" && (err == nil || !strings.Contains(err.Error(), "replkv-etcd import --data-dir "+dir)) || want != "" && (err != nil || got != filepath.Join(dir, want)) {
-			t.Errorf("%q: got %s, %v", files, got, err)
+			t.Errorf("chooseDir with the files %q chose %s, %v, want subdirectory %q (if empty, advice to import)",
+				files, got, err, want)
 		}
 	}
 }

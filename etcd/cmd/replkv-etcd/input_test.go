@@ -36,7 +36,8 @@ func TestUnits(t *testing.T) {
 		"--election-timeout=3s", "--heartbeat-interval=250")
 	if err != nil || cfg.QuotaBytes != 8<<30 || cfg.MaxValueBytes != 2<<20 || cfg.HistoryAge != 7*24*time.Hour ||
 		cfg.ElectionTimeout != 3*time.Second || cfg.HeartbeatInterval != 250*time.Millisecond {
-		t.Fatalf("got %+v, %v", cfg, err)
+		t.Fatalf("config = %+v, %v, want quota 8 GiB, values of 2 MiB, history 7d, election 3s, heartbeat 250ms",
+			cfg, err)
 	}
 }
 
@@ -50,7 +51,7 @@ func TestLeadingZeros(t *testing.T) {
 	} {
 		o, _, err := parse(c.args, envOf(c.env...), io.Discard)
 		if err != nil {
-			t.Fatalf("%s: %v", name, err)
+			t.Fatalf("parsing numbers with leading zeros from the %s failed: %v", name, err)
 		}
 		if o.maxWatches != 20000 || o.etcd.MaxConnectionWatches != 10 {
 			t.Errorf("%s: read %d and %d", name, o.maxWatches, o.etcd.MaxConnectionWatches)
@@ -84,12 +85,12 @@ func TestDirectoryDoesNotMove(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("HOME", "/home/ann")
 	if cfg, err := configFrom("--data-dir=~/data"); err != nil || cfg.Dir != filepath.FromSlash("/home/ann/data") {
-		t.Fatalf("got %q, %v", cfg.Dir, err)
+		t.Fatalf("directory for ~/data = %q, %v, want /home/ann/data", cfg.Dir, err)
 	}
 	if err := os.MkdirAll("~/data/identity", 0o700); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := configFrom("--data-dir=~/data"); err == nil || !strings.Contains(err.Error(), "literally") {
-		t.Fatalf("got %v", err)
+		t.Fatalf(`with a store in a directory named ~: got %v, want an error containing "literally"`, err)
 	}
 }

@@ -77,7 +77,7 @@ func TestPorts(t *testing.T) {
 	}
 	for _, url := range []string{m.client, "unix://socket"} {
 		if _, err := connect(t, url).Put(ctx, "k", "v"); err != nil {
-			t.Errorf("%s: %v", url, err)
+			t.Errorf("Put through %s failed: %v", url, err)
 		}
 	}
 	for url, want := range map[string]string{
@@ -100,7 +100,8 @@ func TestPorts(t *testing.T) {
 		other := newTestMember(t, "b", "http")
 		err := run(stoppedContext(t), other.flags(other.advertise(), "--listen-client-urls=unix://"+name), noEnv, io.Discard, io.Discard)
 		if _, missing := os.Stat(name); err == nil || missing != nil {
-			t.Errorf("%s: %v, %v", name, err, missing)
+			t.Errorf("listening on the existing %s returned %v and Stat returned %v, want a refusal that keeps the file",
+				name, err, missing)
 		}
 	}
 }
@@ -159,7 +160,7 @@ func TestWebFlags(t *testing.T) {
 		r.Header.Set("Origin", "http://page")
 		o.web.handler(http.NotFoundHandler(), gateway).ServeHTTP(w, r)
 		if got := fmt.Sprint(w.Code, " ", w.Header().Get("Access-Control-Allow-Origin"), " ", w.Body); got != c.want {
-			t.Errorf("%+v: got %q", c, got)
+			t.Errorf("%s with flags %q: status, allowed origin and body = %q, want %q", c.request, c.flags, got, c.want)
 		}
 	}
 }
@@ -213,7 +214,7 @@ func TestWhoMayConnect(t *testing.T) {
 			"cipher":         try(url, good, &tls.Config{CipherSuites: []uint16{forbidden}}),
 		} {
 			if !strings.HasPrefix(got, "error") {
-				t.Errorf("%s, %s: %s", url, what, got)
+				t.Errorf("request to %s by a forbidden client (%s) = %s, want an error", url, what, got)
 			}
 		}
 	}

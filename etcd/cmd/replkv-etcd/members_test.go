@@ -257,7 +257,7 @@ func TestJoinNeedsTokenOrOperator(t *testing.T) {
 	start(t, append(a.flags(secure...), a.advertise(), "--initial-cluster-token=mine")...)
 	joining := append(b.flags(secure...), b.advertise(), "--initial-cluster-state=existing", "--initial-cluster=a="+a.peer+",b="+b.peer)
 	if err := run(ctx, joining, noEnv, io.Discard, io.Discard); err == nil || !strings.Contains(err.Error(), "--initial-cluster-token") {
-		t.Errorf("got %v", err)
+		t.Errorf("joining without the token returned %v, want an error that names --initial-cluster-token", err)
 	}
 	client := connect(t, a.client)
 	awaitMembers(t, ctx, client, a.String())

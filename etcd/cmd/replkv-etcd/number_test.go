@@ -13,7 +13,7 @@ func TestEveryNumberFlagExplainsAComma(t *testing.T) {
 			return
 		}
 		if err := f.Value.Set("20,000"); err != nil && !strings.Contains(err.Error(), "comma") {
-			t.Errorf("--%s: %v", f.Name, err)
+			t.Errorf("--%s=20,000 returned %v, want the error to mention the comma", f.Name, err)
 		}
 	})
 }

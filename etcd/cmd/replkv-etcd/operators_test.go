@@ -152,7 +152,7 @@ func TestOnlyRootOperates(t *testing.T) {
 			resp, err := http.Get(port + route)
 			must(t)(nil, err)
 			if resp.Body.Close(); resp.StatusCode != http.StatusNotFound {
-				t.Errorf("%s%s: %s", port, route, resp.Status)
+				t.Errorf("GET %s%s = %s, want 404", port, route, resp.Status)
 			}
 		}
 	}

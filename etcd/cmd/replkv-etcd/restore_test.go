@@ -42,7 +42,7 @@ func TestRestoreToSecond(t *testing.T) {
 		start(t, m.flags(m.advertise(), both)...)
 	}
 	if got, err := logIn(t, b.client, "ann").Get(ctx, "k"); err != nil || len(got.Kvs) != 1 {
-		t.Errorf("got %v, %v", got, err)
+		t.Errorf("Get(k) after a restore to before its deletion = %v, %v, want 1 key", got, err)
 	}
 	if _, err := connect(t, b.client).Get(ctx, "k"); err == nil {
 		t.Error("anyone can read the restored data")
@@ -79,7 +79,7 @@ func TestSuggestedImport(t *testing.T) {
 	must(t)(nil, run(ctx, pasted(t, run(ctx, flags, noEnv, io.Discard, io.Discard), "replkv-etcd"), noEnv, io.Discard, io.Discard))
 	start(t, flags...)
 	if got, err := connect(t, m.client).Get(ctx, "k"); err != nil || len(got.Kvs) != 1 {
-		t.Errorf("got %v, %v", got, err)
+		t.Errorf("Get(k) after the suggested import = %v, %v, want 1 key", got, err)
 	}
 }
 
@@ -88,7 +88,7 @@ func TestFileForTheOtherCommand(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "file")
 		writeFile(t, file, content)
 		if err := run(t.Context(), []string{command, "--data-dir", t.TempDir(), file}, noEnv, io.Discard, io.Discard); err == nil || !strings.HasSuffix(err.Error(), "instead of "+command) {
-			t.Errorf("%s: %v", command, err)
+			t.Errorf("%s of the other command's file returned %v, want advice to use the other command", command, err)
 		}
 	}
 }

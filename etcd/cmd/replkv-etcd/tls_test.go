@@ -75,7 +75,7 @@ func TestProtectionOrNoStart(t *testing.T) {
 	for _, flag := range []string{"--initial-advertise-peer-urls=https://" + addr, "--initial-cluster=default=http://localhost:2380,b=https://" + addr} {
 		args := []string{"--data-dir", t.TempDir(), "--listen-client-urls=http://127.0.0.1:0", "--listen-peer-urls=http://127.0.0.1:0", flag}
 		if err := run(stopped, args, noEnv, io.Discard, io.Discard); err == nil || !strings.Contains(err.Error(), "needs TLS") {
-			t.Errorf("%s: %v", flag, err)
+			t.Errorf(`starting with %s returned %v, want an error containing "needs TLS"`, flag, err)
 		}
 	}
 }

@@ -152,7 +152,7 @@ func TestAddedMemberOfOldReleaseGetsItsName(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := r.merge(response.Entries); err != nil || r.describe(member).Name != "old" {
-		t.Errorf("got %v, %v", r.describe(member), err)
+		t.Errorf(`member after the merge = %v, %v, want the name "old"`, r.describe(member), err)
 	}
 }
 
@@ -162,7 +162,7 @@ func TestOldDirectoryLeavesNewEntryAlone(t *testing.T) {
 	r, self := founder(t)
 	for range 2 {
 		if err := r.merge(table{self.ID: {About: aboutPart{Version: 9}}}); err != nil || !r.copy()[self.ID].awaited() {
-			t.Errorf("got %v, %v", r.copy(), err)
+			t.Errorf("entries after the merge = %v, %v, want this member's entry to remain awaited", r.copy(), err)
 		}
 	}
 }

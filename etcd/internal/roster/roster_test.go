@@ -30,7 +30,7 @@ func TestMergeInAnyOrder(t *testing.T) {
 			got.merge(other)
 		}
 		if !reflect.DeepEqual(got, want) {
-			t.Errorf("%v: got %v", order, got)
+			t.Errorf("merge in the order %v = %v, want %v", order, got, want)
 		}
 	}
 }
@@ -42,7 +42,8 @@ func TestPruneKeepsMembersAndTheNewest(t *testing.T) {
 	}
 	all.prune([]replkv.Member{{ID: "0"}})
 	if len(all) != mostFormer+1 || all["0"].version() != 1 || all["1"].version() != 0 {
-		t.Errorf("got %v", all)
+		t.Errorf("pruned table = %v, want %d entries, with member 0 at version 1 and without former member 1",
+			all, mostFormer+1)
 	}
 }
 
@@ -53,7 +54,7 @@ func TestDamagedFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r, err := Load(Config{Dir: dir, Log: slog.New(slog.DiscardHandler)}); err != nil || len(r.Entries) > 0 {
-			t.Errorf("%s: got %v, %v", content, r, err)
+			t.Errorf("Load of the damaged file %s = %v, %v, want an empty roster and no error", content, r, err)
 		}
 	}
 }
@@ -74,7 +75,7 @@ func TestDialTriesAllURLs(t *testing.T) {
 			return nil, errors.New("refused")
 		}}
 		if got, err := r.Dial(t.Context(), "old:1"); got != conn {
-			t.Errorf("got %v, %v", got, err)
+			t.Errorf("Dial(old:1) = %v, %v, want the connection to c:1", got, err)
 		}
 		if _, err := r.Dial(t.Context(), "unknown:1"); err == nil {
 			t.Error("connected to another member")
@@ -90,7 +91,7 @@ func TestFlippedBits(t *testing.T) {
 	withoutSum, _ := json.Marshal(want)
 	for _, b := range [][]byte{file, withoutSum} {
 		if got := new(stored); got.decode(b) != nil || !reflect.DeepEqual(*got, want) {
-			t.Errorf("%s: got %v", b, got)
+			t.Errorf("decode(%s) = %v, want %v and no error", b, got, want)
 		}
 	}
 	for bit := range 8 * len(file) {

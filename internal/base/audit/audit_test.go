@@ -70,7 +70,7 @@ func TestProbesAreNoRefusals(t *testing.T) {
 		&net.OpError{Op: "remote error", Err: tls.AlertError(42)}: true, &tls.CertificateVerificationError{Err: io.ErrNoProgress}: true} {
 		var out strings.Builder
 		if New(slog.New(slog.NewTextHandler(&out, nil))).Handshake(&net.TCPAddr{}, err); (out.Len() > 0) != logged {
-			t.Errorf("%v: got %q", err, &out)
+			t.Errorf("handshake error %v: log = %q, want logged = %v", err, &out, logged)
 		}
 	}
 }

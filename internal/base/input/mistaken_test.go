@@ -29,7 +29,7 @@ func TestMistakenSecrets(t *testing.T) {
 		"XYZZY=a1B2", "THE_ENCRYPTION_KEY_OF_XYZZY = a1B2=", "THE_ENCRYPTION_KEY_OF_XYZZY_SHOP=", "op://vault/xyzzy/key", "vault:data/xyzzy#key"} {
 		got := warningsOf("plain," + text + "\n")
 		if strings.Count(got, "WARN") != 1 || !strings.Contains(got, "2 of 2") || strings.Contains(strings.ToLower(got), "xyzzy") {
-			t.Errorf("%s: %q", text, got)
+			t.Errorf(`warnings for %s = %q, want one that says "2 of 2" and does not reveal the secret`, text, got)
 		}
 	}
 }
@@ -41,7 +41,7 @@ func TestRandomSecretsCauseNoWarning(t *testing.T) {
 		random.Read(raw)
 		for _, text := range []string{hex.EncodeToString(raw), base64.StdEncoding.EncodeToString(raw), base64.URLEncoding.EncodeToString(raw), base32.StdEncoding.EncodeToString(raw)} {
 			if got := warningsOf(text + "," + text + " " + text); got != "" {
-				t.Fatalf("%s: %s", text, got)
+				t.Fatalf("warnings for the random secret %s = %s, want none", text, got)
 			}
 		}
 	}

@@ -9,7 +9,7 @@ func TestText(t *testing.T) {
 	for _, raw := range []string{"a\nbé\n", "\ufeffa\r\nbé\r\n", "a\rbé\r", "a\r\r\n\ufeffbé\n\x1a", "\xff\xfea\x00\r\x00\n\x00b\x00\xe9\x00\n\x00",
 		"\xfe\xff\x00a\x00\n\x00b\x00\xe9\x00\n", "a\x00\n\x00b\x00\xe9\x00\n\x00"} {
 		if got, err := Text([]byte(raw)); got != "a\nbé\n" || err != nil {
-			t.Errorf("%q: got %q, %v", raw, got, err)
+			t.Errorf("Text(%q) = %q, %v, want %q", raw, got, err, "a\nbé\n")
 		}
 	}
 	for raw, want := range map[string]string{"\xff\xfea\x00b": "UTF-16", "\xff\xfe\x01\xd8a\x00": "UTF-16", "\xff\xfe\x00\x00a\x00\x00\x00": "UTF-32"} {
@@ -21,7 +21,7 @@ func TestText(t *testing.T) {
 func TestList(t *testing.T) {
 	for _, text := range []string{"a=x:1,[::1]:2", " a = x:1 , [::1]:2, ", "a=x:1 [::1]:2", "a=x:1;[::1]:2", "a=x:1\r\n[::1]:2\r\n", `"a=x:1,[::1]:2"`, `["a=x:1", '[::1]:2']`} {
 		if got, err := List(text); !slices.Equal(got, []string{"a=x:1", "[::1]:2"}) || err != nil {
-			t.Errorf("%q: got %q, %v", text, got, err)
+			t.Errorf("List(%q) = %q, %v, want a=x:1 and [::1]:2", text, got, err)
 		}
 	}
 	_, err := List(" , ")

@@ -14,6 +14,6 @@ func (detailedError) Error() string { return "failed" }
 func TestErrorWhoseDecodingPanics(t *testing.T) {
 	raw, err := Codec{}.Marshal([]error{detailedError{&errorDetails{7}}})
 	if err != nil || string(raw) != `[{"details":{"Code":7}}]` {
-		t.Errorf("%s: %v", raw, err)
+		t.Errorf(`Marshal = %s, %v, want [{"details":{"Code":7}}]`, raw, err)
 	}
 }

@@ -9,7 +9,7 @@ import (
 func TestShortLinesWithColoursAreText(t *testing.T) {
 	for _, line := range []string{"50%\rcaf\xe9\x1b[K", "ok\r\n\x1b[1m\xb0C", "ok\x1b(B\x1b[m\xb0C"} {
 		if _, err := (Codec{}).Marshal(line); err != nil {
-			t.Errorf("%q: %v", line, err)
+			t.Errorf("Marshal(%q) returned %v, want the line accepted as text", line, err)
 		}
 	}
 }
@@ -37,7 +37,7 @@ func TestTextInHiddenFieldsIsLost(t *testing.T) {
 	} {
 		for _, value := range [][]error{{failure}, {&failure}} {
 			if _, err := (Codec{}).Marshal(value); (err != nil) != lost {
-				t.Errorf("%#v: %v", value[0], err)
+				t.Errorf("Marshal of %#v returned %v, want refused = %v", value[0], err, lost)
 			}
 		}
 	}

@@ -23,7 +23,7 @@ func TestReplicaAddr(t *testing.T) {
 		{"a:1 b:2", "", ""},
 	} {
 		if got, err := ReplicaAddr(strings.Fields(c.names), c.listen); got != c.want || (err != nil) != (c.want == "") {
-			t.Errorf("%+v: got %q, %v", c, got, err)
+			t.Errorf("ReplicaAddr(%q, %q) = %q, %v, want %q (if empty, an error)", c.names, c.listen, got, err, c.want)
 		}
 	}
 }
@@ -46,6 +46,6 @@ func TestOwn(t *testing.T) {
 
 func TestInsecureMemberOpensOnlyItsAddress(t *testing.T) {
 	if got := ListenAddr("a.example.com:7", true); got != "a.example.com:7" {
-		t.Error(got)
+		t.Errorf("ListenAddr of an insecure member = %q, want a.example.com:7", got)
 	}
 }

@@ -81,7 +81,7 @@ func TestAllow(t *testing.T) {
 		{0, nil, false},
 	} {
 		if err := r.Allow(kv.Access{Kind: c.kind, Op: "Txn", Ranges: c.keys}); (err == nil) != c.allowed {
-			t.Errorf("%v of %v: %v", c.kind, c.keys, err)
+			t.Errorf("Allow(%v of %v) = %v, want allowed = %v", c.kind, c.keys, err, c.allowed)
 		}
 	}
 }

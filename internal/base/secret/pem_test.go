@@ -101,7 +101,7 @@ func TestPEMInARollingUpgrade(t *testing.T) {
 		peer.ServerName = "a"
 		for name, client := range map[string]*tls.Config{"a member": peer, "an operator": a.Operator(), "a credential": caller(t, issue(t, one, forAnHour())).TLS} {
 			if err := errors.Join(errors.Join(shake(t, client, old)), errors.Join(shake(t, client, upgraded))); err != nil {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("handshake of %s with the old or the upgraded member failed: %v", name, err)
 			}
 		}
 		client := pemClient(t, one, forAnHour())

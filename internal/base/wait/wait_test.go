@@ -90,7 +90,8 @@ func TestStall(t *testing.T) {
 			time.Sleep(time.Second)
 			c.act(s)
 			if <-ctx.Done(); context.Cause(ctx) != cause || time.Since(began) != c.want {
-				t.Errorf("%s: %v after %v", name, context.Cause(ctx), time.Since(began))
+				t.Errorf("%s: the context ended with %v after %v, want %v after %v",
+					name, context.Cause(ctx), time.Since(began), cause, c.want)
 			}
 		})
 	}

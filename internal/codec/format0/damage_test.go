@@ -111,7 +111,7 @@ func TestDamagedRows(t *testing.T) {
 		read func(*testing.T, []row) error
 	}{"state": {stateRows, readState}, "log": {logRows, readLog}} {
 		if err := c.read(t, c.rows); err != nil {
-			t.Fatalf("%s: %v", name, err)
+			t.Fatalf("reading the undamaged %s rows failed: %v", name, err)
 		}
 		for i, r := range c.rows {
 			var variants []row

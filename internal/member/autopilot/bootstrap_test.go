@@ -67,7 +67,8 @@ func TestFounding(t *testing.T) {
 		}
 		c.change(&v)
 		if f := v.decide(); f.agreed != c.agreed || peerlist.Format(f.voters...) != c.voters || !strings.Contains(f.waitReason, c.waits) {
-			t.Errorf("%s: got %+v", name, f)
+			t.Errorf("%s: decide = %+v, want agreed = %v, voters %q and a wait reason containing %q",
+				name, f, c.agreed, c.voters, c.waits)
 		}
 	}
 }

@@ -121,7 +121,7 @@ func TestCrowdedZone(t *testing.T) {
 		"a@x b:spare@y c:spare@z":    "",
 	} {
 		if got := CrowdedZone(tableOf(text)); got != want {
-			t.Errorf("%s: got %q", text, got)
+			t.Errorf("CrowdedZone(%s) = %q, want %q", text, got, want)
 		}
 	}
 }

@@ -32,7 +32,7 @@ func TestBelongs(t *testing.T) {
 	} {
 		newcomer := Newcomer{kv.Member{ID: "n", Addr: "n:1"}, AsksToJoin, c.names == nil, c.names, c.listed}
 		if got := newcomer.InSameEnvironment([]ResolvedName{c.own}, c.theirs, members); got != c.belongs {
-			t.Errorf("%s: got %v", name, got)
+			t.Errorf("%s: InSameEnvironment = %v, want %v", name, got, c.belongs)
 		}
 	}
 }
@@ -56,7 +56,7 @@ func TestBelongsWithAMembersID(t *testing.T) {
 	} {
 		newcomer := Newcomer{Member: kv.Member{ID: "c", Addr: "n:1"}, Arrival: c.how, Names: []string{"other:1"}, SelfResolved: true}
 		if got := newcomer.InSameEnvironment([]ResolvedName{c.own}, []ResolvedName{{HasNewcomer: true, Members: []string{"b"}}}, members); got != c.belongs {
-			t.Errorf("%s: got %v", name, got)
+			t.Errorf("%s: InSameEnvironment = %v, want %v", name, got, c.belongs)
 		}
 	}
 }

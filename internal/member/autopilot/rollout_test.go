@@ -22,7 +22,8 @@ func TestFollowerHolds(t *testing.T) {
 		{word: old},
 	} {
 		if got := WhyFollowerNotReady(c.word, c.asked, c.votes, c.fresh); got != c.want {
-			t.Errorf("%+v: got %q", c, got)
+			t.Errorf("WhyFollowerNotReady(%+v, %+v, %v, %v) = %q, want %q",
+				c.word, c.asked, c.votes, c.fresh, got, c.want)
 		}
 	}
 }

@@ -29,7 +29,7 @@ func TestContactCountsForItsTermAndFromItsRequest(t *testing.T) {
 			all.note("b", o.term, contact{asked: time.Now().Add(-o.age), follows: o.follows})
 		}
 		if got := all.within(time.Hour, "b", 2); got != c.want || all.within(time.Hour, "c", 2) {
-			t.Errorf("%s: got %v", name, got)
+			t.Errorf("%s: contact with b within an hour = %v, want %v, and no contact with c", name, got, c.want)
 		}
 	}
 }
@@ -62,7 +62,7 @@ func TestRepeatedSlowAnswersCountForHalfALease(t *testing.T) {
 		}
 		const d = lease / 2 * time.Minute
 		if got := all.slow(d, "b", 2); got != c.want || all.slow(d, "b", 3) || all.slow(d, "c", 2) {
-			t.Errorf("%s: got %v", name, got)
+			t.Errorf("%s: slow for b in term 2 = %v, want %v, and false for term 3 and for c", name, got, c.want)
 		}
 	}
 }

@@ -73,7 +73,7 @@ func TestChangesKeepQuorum(t *testing.T) {
 			}
 		}
 		if err := checkQuorum(len(after), down, c.added); (err == nil) != c.safe || err != nil && !errors.Is(err, kv.ErrUnsafeChange) {
-			t.Errorf("%+v: %v", c, err)
+			t.Errorf("checkQuorum for %+v = %v, want nil if safe and ErrUnsafeChange otherwise", c, err)
 		}
 	}
 }
@@ -142,7 +142,7 @@ func TestIsNew(t *testing.T) {
 		{"the founders are gone", []confirmation{joined, joined}, false},
 	} {
 		if got := isNew(c.answers); got != c.want {
-			t.Errorf("%s: got %v", c.name, got)
+			t.Errorf("%s: isNew = %v, want %v", c.name, got, c.want)
 		}
 	}
 }

@@ -14,7 +14,7 @@ func TestDeletionRoom(t *testing.T) {
 		want          uint64
 	}{{1024, 512, 0}, {1000, 512, 436 * mib}, {128, 64, 0}, {60, 16, 28 * mib}, {14, 16, 5 * mib}, {35, 512, 2208 << 10}, {3, 16, 160 << 10}, {0, 16, noRoom}} {
 		if got := deletionRoom(datadir.Supply{Limit: disk.Limit{Free: c.free * mib, Total: 1 << 40}, Reserve: c.reserve * mib}); got != c.want {
-			t.Errorf("%+v: %d", c, got)
+			t.Errorf("deletionRoom with %d MiB free and %d MiB reserved = %d, want %d", c.free, c.reserve, got, c.want)
 		}
 	}
 }

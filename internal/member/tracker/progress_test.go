@@ -30,7 +30,8 @@ func TestLagIsATime(t *testing.T) {
 		}
 		end := noon.Add(10 * time.Second)
 		if p.KeepsUp(end, time.Second) != c.keepsUp || p.steady.Equal(end) != c.keepsUp || p.KeepsUp(end.Add(3*time.Second), time.Second) {
-			t.Errorf("%+v: %+v", c, p)
+			t.Errorf("progress at %d entries/s with lag %v = %+v, want KeepsUp and steady = %v, and KeepsUp = false 3s later",
+				c.perSecond, c.lag, p, c.keepsUp)
 		}
 		p.interrupt()
 		if p.advance(p.Matched, index(10*time.Second), end, time.Second); p.KeepsUp(end, time.Second) {

@@ -21,7 +21,8 @@ func TestLeasesAreLimited(t *testing.T) {
 	err := w.statusError("Grant", nil, &command.OpResult{Status: command.Full})
 	if code := status.Code(wireerr.ToStatus(err)); !errors.Is(err, kv.ErrOverloaded) || kv.OutcomeOf(err) != kv.OutcomeNotDone || code != codes.ResourceExhausted ||
 		!strings.Contains(err.Error(), "1048576") {
-		t.Errorf("got %v (%v, %v)", err, kv.OutcomeOf(err), code)
+		t.Errorf("Grant at the limit = %v (%v, %v), want an ErrOverloaded that names 1048576 (not done, ResourceExhausted)",
+			err, kv.OutcomeOf(err), code)
 	}
 }
 

@@ -134,7 +134,7 @@ func BenchmarkWriteOf(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		if w := writeOf(op); w.Refused != nil {
-			b.Fatal(w.Refused)
+			b.Fatalf("writeOf refused a valid Set: %v", w.Refused)
 		}
 	}
 }

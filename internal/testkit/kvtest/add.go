@@ -103,7 +103,8 @@ func addInTxn(t *testing.T, s kv.KV) {
 		Else: []kv.Op{kv.AddOp("text", 1)}})
 	if r := res.Results; res.Revision != before+1 || len(r) != 3 || r[0].Sum != 7 || len(r[0].Items) != 1 || string(r[0].Items[0].Value) != "10" ||
 		string(r[1].Items[0].Value) != "7" || r[2].Txn.Results[0].Sum != -3 {
-		t.Errorf("got %+v", res)
+		t.Errorf("Txn = %+v, want revision %d and 3 results: sum 7 with previous value 10, value 7, nested sum -3",
+			res, before+1)
 	}
 	for _, c := range []struct {
 		op   kv.Op

@@ -48,7 +48,7 @@ func RunInOwnNetwork(t NetworkTest, prepare func() (env []string)) {
 	cmd.Env, cmd.SysProcAttr = append(os.Environ(), prepare()...), attr
 	out, err := cmd.CombinedOutput()
 	if err != nil || !strings.Contains(string(out), "--- PASS") {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("the test did not pass in its own network namespace: %v\n%s", err, out)
 	}
 	t.Logf("%s", out)
 }

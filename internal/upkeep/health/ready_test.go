@@ -59,7 +59,8 @@ func TestReady(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
 			if v, passes := Ready(t.Context(), &c.member); passes != c.passes || v.Cause != c.cause || time.Since(began) != c.took {
-				t.Errorf("%s: %v after %v: %#v", name, passes, time.Since(began), v)
+				t.Errorf("%s: Ready = %v after %v with %#v, want %v after %v with cause %q",
+					name, passes, time.Since(began), v, c.passes, c.took, c.cause)
 			}
 		})
 	}

@@ -186,7 +186,7 @@ func TestSuccessors(t *testing.T) {
 			}
 			c := catalogOf(t, b)
 			if got := c.Metadata.Successor(cmp.Or(c.Listed["t"], c.Metadata.NewTimelineObjects("t"))); got != want {
-				t.Errorf("%s: got %q", drawing, got)
+				t.Errorf("successor of t in %q = %q, want %q", drawing, got, want)
 			}
 		})
 	}
@@ -254,7 +254,7 @@ func TestBaseBeforeDoubtedOne(t *testing.T) {
 		"a: 1 2-4, t<a@4: 5-6 6 7-8 doubt@7":         "1 2-4 5-6 7-8",
 	} {
 		if p, err := new(restore).choosePlan(t.Context(), drawn(t, drawing, wholeArchive), newExcludedObjects()); err != nil || words(p.Objects()...) != want {
-			t.Errorf("%s: got %q and %v", drawing, words(p.Objects()...), err)
+			t.Errorf("plan for %q = %q, %v, want %q", drawing, words(p.Objects()...), err, want)
 		}
 	}
 }

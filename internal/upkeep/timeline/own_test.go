@@ -45,7 +45,7 @@ func TestChoose(t *testing.T) {
 			got = map[bool]string{false: "leave "}[ok] + x.record.Timeline
 		}
 		if got != c.want {
-			t.Errorf("%+v: got %q", c, got)
+			t.Errorf("chooseTimeline(%q, %q) = %q, want %q", c.candidates, c.remembered, got, c.want)
 		}
 	}
 }
@@ -60,11 +60,11 @@ func TestSplit(t *testing.T) {
 	x := &candidateTimeline{record: &catalog.OwnerRecord{Timeline: "t"}, objects: tip}
 	h := committedLog{log: own, applied: 7, complete: true}
 	if h.compareWithLog(x); x.match != otherLog || x.firstOtherObject.Index != 6 {
-		t.Fatalf("%+v", x)
+		t.Fatalf("candidate after compareWithLog = %+v, want otherLog, with the first other object at index 6", x)
 	}
 	c := h.splitRecord(x, []string{"d"}, 2)
 	if c.Origin.Revision != 4 || !slices.Equal(c.DisownedFingerprints, []uint64{catalog.Last(tip.Chunks).Fingerprint}) || c.Timeline == "t" {
-		t.Errorf("%+v", c)
+		t.Errorf("splitRecord = %+v, want a new timeline from revision 4 that disowns only the last chunk", c)
 	}
 	for name, h := range map[string]committedLog{"lags": {log: own, applied: 4}, "has truncated its log": {log: raft.NewInmemStore(), applied: 7, complete: true}} {
 		if is := h.match(x.firstOtherObject.Index, x.firstOtherObject.Fingerprint); is != matchUnknown {
@@ -109,7 +109,8 @@ func TestBranches(t *testing.T) {
 		}
 		got, err := catalogOf(t, b).SelectBranch(archive.Source{Timeline: c.line, Continuations: true})
 		if !errors.Is(err, c.err) || IsEmpty(err) || err == nil && got.Name != c.want {
-			t.Errorf("%+v: got %+v and %v", c, got, err)
+			t.Errorf("SelectBranch(%q) with markers %q = %+v, %v, want %q, %v and IsEmpty = false",
+				c.line, c.marks, got, err, c.want, c.err)
 		}
 	}
 }

@@ -117,7 +117,8 @@ func TestPlans(t *testing.T) {
 		put(t, b, "t", noon, c.objects)
 		got, err := planned(t, b, "", c.revision)
 		if c.refusal == "" && got != "t: "+c.want || c.refusal != "" && (!errors.Is(err, archive.ErrNoPoint) || !strings.Contains(err.Error(), c.refusal)) {
-			t.Errorf("%+v: got %q and %v", c, got, err)
+			t.Errorf("plan for revision %d of %q = %q, %v, want the objects %q of t or ErrNoPoint with %q",
+				c.revision, c.objects, got, err, c.want, c.refusal)
 		}
 	}
 }
@@ -143,7 +144,7 @@ func TestPlansAcrossTimelines(t *testing.T) {
 		put(t, b, "new", noon, "20 21-22")
 		putOrigin(t, b, "new", "old", c.from)
 		if got, err := planned(t, b, c.timeline, c.revision); got != c.want || !errors.Is(err, c.err) {
-			t.Errorf("%s: got %q and %v", c.name, got, err)
+			t.Errorf("%s: plan = %q, %v, want %q, %v", c.name, got, err, c.want, c.err)
 		}
 	}
 }

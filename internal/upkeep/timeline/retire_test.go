@@ -46,7 +46,7 @@ func TestAdviceOnBranches(t *testing.T) {
 		"a: 1 2-3, t: 5":                               "restore ARCHIVE --timeline a",
 	} {
 		if got := drawn(t, drawing, newestOnly).Alarm("t", archive.Config{}).Advice; !strings.HasSuffix(got, want) {
-			t.Errorf("%s: %s", drawing, got)
+			t.Errorf("advice for %q = %q, want the suffix %q", drawing, got, want)
 		}
 	}
 }
@@ -80,7 +80,8 @@ func TestFoundersHearWritersWithoutSigns(t *testing.T) {
 			s.checkActivity(t.Context())
 			draw(t, b, time.Now(), changed)
 			if err := s.checkActivity(t.Context()); errors.Is(err, errClusterAlive) != alive || s.checkActivity(t.Context()) != nil {
-				t.Errorf("after %q: %v", changed, err)
+				t.Errorf("checkActivity after %q = %v, want errClusterAlive = %v, and nil from the next check",
+					changed, err, alive)
 			}
 		})
 	}

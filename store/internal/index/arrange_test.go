@@ -78,7 +78,7 @@ func TestNextToGather(t *testing.T) {
 		{"as large as a compaction makes them", tables(9, 2*splitTable), 0, 0},
 	} {
 		if p := nextToGather(c.kept, c.first); (p == nil) != (c.next == 0) || p != nil && (p.first != 1 || p.next != c.next) {
-			t.Errorf("%s: %+v", c.name, p)
+			t.Errorf("%s: nextToGather = %+v, want first 1 and next %d (nil if next is 0)", c.name, p, c.next)
 		}
 	}
 }

@@ -81,7 +81,7 @@ func TestKubelet(t *testing.T) {
 	probe, r := Probe{Successes: 2, Failures: 3}, Readiness{}
 	for i := range results {
 		if r = probe.After(r, results[i] == '+'); r.Ready != (want[i] == '+') {
-			t.Errorf("after %s: got %+v", results[:i+1], r)
+			t.Errorf("readiness after the probe results %s = %+v, want Ready = %v", results[:i+1], r, want[i] == '+')
 		}
 	}
 	if got := fmt.Sprint(Backoff(0), Backoff(1), Backoff(3), Backoff(99)); got != "0s 10s 40s 5m0s" {

@@ -23,7 +23,7 @@ func TestManifests(t *testing.T) {
 			}
 			n, err := strconv.Atoi(match[1])
 			if err != nil {
-				t.Errorf("%s: %s: %v", name, key, err)
+				t.Errorf("%s: %s is not an integer: %v", name, key, err)
 			}
 			return n
 		}
@@ -38,7 +38,7 @@ func TestManifests(t *testing.T) {
 		if flag := regexp.MustCompile(`--replace-after=(\S+)`).FindStringSubmatch(text); flag != nil {
 			var err error
 			if got.ReplaceAfter, err = time.ParseDuration(flag[1]); err != nil {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: --replace-after is not a duration: %v", name, err)
 			}
 		}
 		assumed := []string{"clusterIP: None", "publishNotReadyAddresses: true", "path: /readyz"}

@@ -37,7 +37,7 @@ func TestReplicasComeAndGo(t *testing.T) {
 		process.RunInOwnNetwork(t, func() []string {
 			command := filepath.Join(t.TempDir(), "replkv")
 			if out, err := exec.Command("go", "-C", "../../../cmd/replkv", "build", "-ldflags=-s -w", "-o", command, ".").CombinedOutput(); err != nil {
-				t.Fatalf("%v\n%s", err, out)
+				t.Fatalf("building cmd/replkv failed: %v\n%s", err, out)
 			}
 			return []string{theCommand + "=" + command, "REPLKV_SECRET=" + secret.Generate()}
 		})
