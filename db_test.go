@@ -150,7 +150,9 @@ func TestLongestTimeouts(t *testing.T) {
 // onNetwork gives a member an address, a listener and a dialer on a network in memory.
 func onNetwork(t *testing.T, network *memnet.Network, cfg Config) Config {
 	t.Helper()
-	cfg.Addr, cfg.Dial, cfg.InsecurePeers = cfg.ID+":1", network.Dialer(cfg.ID), true
+	cfg.Addr = cfg.ID + ":1"
+	cfg.Dial = network.Dialer(cfg.ID)
+	cfg.InsecurePeers = true
 	var err error
 	if cfg.Listener, err = network.Listen(cfg.Addr); err != nil {
 		t.Fatal(err)

@@ -26,7 +26,9 @@ import (
 
 // behind returns a client whose calls pass through a web server. front may answer in place of the member.
 func behind(t *testing.T, f *kvtest.Fake, web *http.Server, front func(w http.ResponseWriter, pass func())) *Client {
-	member, w, l := grpc.NewServer(), newWorld(), bufconn.Listen(1<<20)
+	member := grpc.NewServer()
+	w := newWorld()
+	l := bufconn.Listen(1 << 20)
 	if err := service.Register(member, f, service.Options{}); err != nil {
 		t.Fatal(err)
 	}
@@ -143,7 +145,9 @@ func TestOneAddressLeadsElsewhere(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w, a, b := newWorld(), kvtest.NewFake(), kvtest.NewFake()
+				w := newWorld()
+				a := kvtest.NewFake()
+				b := kvtest.NewFake()
 				a.Before = fault
 				w.serve(t, "a", a)
 				w.serve(t, "b", b)

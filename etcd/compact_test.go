@@ -22,7 +22,9 @@ func TestDefragment(t *testing.T) {
 	for _, quota := range []int64{0, 2 << 20} {
 		t.Run(fmt.Sprint("quota ", quota), func(t *testing.T) {
 			db := replkvtest.NewCluster(t, 1, replkvtest.WithConfig(func(_ int, cfg *replkv.Config) {
-				cfg.QuotaBytes, cfg.HistoryAge, cfg.SnapshotLogBytes = quota, -1, 256<<10
+				cfg.QuotaBytes = quota
+				cfg.HistoryAge = -1
+				cfg.SnapshotLogBytes = 256 << 10
 			})).DB(0)
 			addr := serve(t, db, etcd.Options{})
 			c, ctx := connect(t, addr), within(t, time.Minute)
@@ -65,7 +67,9 @@ func TestCompactKeepsSmallDeletion(t *testing.T) {
 func TestCompactionInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := replkvtest.NewCluster(t, 1, replkvtest.WithConfig(func(_ int, cfg *replkv.Config) {
-			cfg.HistoryAge, cfg.HistoryRevisions, cfg.CompactionInterval = -1, 2, time.Minute
+			cfg.HistoryAge = -1
+			cfg.HistoryRevisions = 2
+			cfg.CompactionInterval = time.Minute
 		})).DB(0)
 		for range 5 {
 			must[replkv.Revision](t)(db.Set(t.Context(), "k", nil))

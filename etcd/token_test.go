@@ -60,7 +60,9 @@ func TestTokenExpires(t *testing.T) {
 		}
 		conn, other := inMemoryWith(t, db, expiring), inMemoryWith(t, db, expiring)
 		enableAuth(t, conn)
-		busy, idle, watcher := loggedIn(t, conn, "root"), loggedIn(t, conn, "root"), loggedIn(t, conn, "root")
+		busy := loggedIn(t, conn, "root")
+		idle := loggedIn(t, conn, "root")
+		watcher := loggedIn(t, conn, "root")
 		wantToken(t, idle, other, "on another server", nil)
 		stream := must[pb.Watch_WatchClient](t)(pb.NewWatchClient(conn).Watch(watcher))
 		for id := range int64(2) {

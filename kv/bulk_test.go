@@ -69,7 +69,9 @@ func TestBulkOrder(t *testing.T) {
 			}
 			return res, err
 		}})
-		rng, model, want := rand.New(rand.NewPCG(1, 2)), map[string]string{}, kv.BulkCounts{}
+		rng := rand.New(rand.NewPCG(1, 2))
+		model := map[string]string{}
+		var want kv.BulkCounts
 		var value []byte // reused, because Set copies it
 		for i := range 2000 {
 			key := fmt.Sprintf("\xff\x00%d", rng.IntN(500))
@@ -171,7 +173,9 @@ func TestBulkRefusedWrite(t *testing.T) {
 				bad = 1100 // in the second batch
 			}
 			s := kv.Sub(s, name+"/")
-			w, n, err := kv.NewBulkWriter(t.Context(), s), 0, error(nil)
+			w := kv.NewBulkWriter(t.Context(), s)
+			n := 0
+			var err error
 			for ; n < 2*bad && err == nil; n++ {
 				if n == bad {
 					err = c.write(w, fmt.Sprint(n))
@@ -207,7 +211,9 @@ func TestBulkLostQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := replkvtest.NewCluster(t, 3)
 		db := c.DB(c.Leader())
-		w, n, err := kv.NewBulkWriter(t.Context(), db), 0, error(nil)
+		w := kv.NewBulkWriter(t.Context(), db)
+		n := 0
+		var err error
 		for ; err == nil; n++ {
 			if n == 500 {
 				must(t, w.Flush())

@@ -231,7 +231,9 @@ func TestIndexedBadInput(t *testing.T) {
 
 func TestIndexedLeases(t *testing.T) {
 	onBoth(t, func(t *testing.T, s kv.KV) {
-		ctx, table, lessor := t.Context(), users(kv.Sub(s, "sub/"), byEmail, byAge), s.(kv.Lessor)
+		ctx := t.Context()
+		table := users(kv.Sub(s, "sub/"), byEmail, byAge)
+		lessor := s.(kv.Lessor)
 		lease, err := lessor.Grant(ctx, 3*time.Second)
 		must(t, err)
 		load(t, table, 3, kv.TTL(3*time.Second))
@@ -312,7 +314,9 @@ func TestPages(t *testing.T) {
 func TestAddAndDropIndex(t *testing.T) {
 	sweep.Heavy(t)
 	onBoth(t, func(t *testing.T, s kv.KV) {
-		ctx, old, current := t.Context(), users(s, byAge), users(s, byAge, byEmail)
+		ctx := t.Context()
+		old := users(s, byAge)
+		current := users(s, byAge, byEmail)
 		notReady := refused[int64](t, kv.ErrIndexNotReady)
 		put(t, kv.Table[user]{Store: s, Prefix: "users/"}, "plain", user{Email: "7@"})
 		notReady(old.Count(ctx, "age", kv.All()))
@@ -383,7 +387,9 @@ func TestDropDuringBuild(t *testing.T) {
 
 func TestRepair(t *testing.T) {
 	onBoth(t, func(t *testing.T, s kv.KV) {
-		ctx, table, plain := t.Context(), users(s, byEmail, byAge), kv.Table[user]{Store: s, Prefix: "users/"}
+		ctx := t.Context()
+		table := users(s, byEmail, byAge)
+		plain := kv.Table[user]{Store: s, Prefix: "users/"}
 		load(t, table, 5)
 		put(t, plain, "0", user{Email: "moved@", Age: 0})
 		put(t, plain, "1", user{Email: "1@", Age: 1}, kv.TTL(time.Hour))

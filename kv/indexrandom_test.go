@@ -132,7 +132,9 @@ func writeAtRandom(ctx context.Context, table kv.IndexedTable[user], rng *rand.R
 	case 0:
 		_, err = table.Delete(ctx, key())
 	case 1:
-		a, b, u := key(), key(), value()
+		a := key()
+		b := key()
+		u := value()
 		_, err = table.Store.Update(ctx, func(tx *kv.Tx) error {
 			in := table.In(tx)
 			return errors.Join(in.Set(a, u), in.Delete(a), in.Set(b, u))

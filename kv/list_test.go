@@ -62,7 +62,10 @@ func TestListAgainstModel(t *testing.T) {
 	}
 	slices.Sort(keys)
 	for range 300 {
-		prefix, delimiter, limit, reverse := word(2), word(2), random.IntN(2)*random.IntN(20), random.IntN(2) == 0
+		prefix := word(2)
+		delimiter := word(2)
+		limit := random.IntN(2) * random.IntN(20)
+		reverse := random.IntN(2) == 0
 		var want []string
 		for _, key := range keys {
 			if rest, ok := strings.CutPrefix(key, prefix); ok {

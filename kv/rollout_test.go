@@ -255,7 +255,9 @@ func TestFindDoesNotSeeItsLoop(t *testing.T) {
 // TestAwkwardRecordsFromOtherRelease has a program without the index write what the index cannot take as it is.
 func TestAwkwardRecordsFromOtherRelease(t *testing.T) {
 	onBoth(t, func(t *testing.T, s kv.KV) {
-		ctx, old, current := t.Context(), users(s), users(s, byTag)
+		ctx := t.Context()
+		old := users(s)
+		current := users(s, byTag)
 		large := strings.Repeat("x", 600<<10)
 		put(t, current, "large", user{Email: large, Tags: []string{"before"}})
 		put(t, old, "large", user{Email: large, Tags: []string{"after"}})

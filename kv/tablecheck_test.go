@@ -48,7 +48,9 @@ func refusal[T any](value T) error {
 }
 
 func TestTableRefusesWhatDoesNotReadBack(t *testing.T) {
-	key, failure, latin1 := tuple.Int(200), errors.New("no room"), "caf\xe9\r\n\t"
+	key := tuple.Int(200)
+	failure := errors.New("no room")
+	latin1 := "caf\xe9\r\n\t"
 	loop := &ring{Text: latin1}
 	loop.Left, loop.Right = loop, loop
 	for name, c := range map[string]struct {

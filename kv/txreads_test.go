@@ -84,7 +84,9 @@ func randomGet(rng *rand.Rand, from numberReader) (serialStep, error) {
 }
 
 func randomScan(rng *rand.Rand, from numberReader) (serialStep, error) {
-	r, limit, reverse := kv.From(randomKey(rng)).Before(randomKey(rng)+"x"), rng.IntN(4), rng.IntN(2) == 0
+	r := kv.From(randomKey(rng)).Before(randomKey(rng) + "x")
+	limit := rng.IntN(4)
+	reverse := rng.IntN(2) == 0
 	opts := []kv.ScanOption{kv.Limit(limit)}
 	if reverse {
 		opts = append(opts, kv.Reverse())

@@ -20,7 +20,9 @@ import (
 // TestLossOfAllDirectories kills three replicas under load, deletes their directories, and repeats their command lines.
 func TestLossOfAllDirectories(t *testing.T) {
 	const maxLoss, patience = 5 * time.Second, 2 * time.Minute // the default of --archive-max-loss
-	s, command, key := newServer(t), filepath.Join(t.TempDir(), "replkv"), secret.Generate()
+	s := newServer(t)
+	command := filepath.Join(t.TempDir(), "replkv")
+	key := secret.Generate()
 	if out, err := exec.Command("go", "-C", "../cmd/replkv", "build", "-ldflags=-s -w", "-o", command, ".").CombinedOutput(); err != nil {
 		t.Fatalf("building cmd/replkv failed: %v\n%s", err, out)
 	}

@@ -104,7 +104,9 @@ func (m *model) check(t *testing.T, got cluster.Restored) {
 		lease replkv.LeaseID
 		rev   replkv.Revision
 	}
-	want, have, alive := map[string]entry{}, map[string]entry{}, map[replkv.LeaseID]bool{}
+	want := map[string]entry{}
+	have := map[string]entry{}
+	alive := map[replkv.LeaseID]bool{}
 	for rev := replkv.Revision(2); rev <= got.Revision; rev++ {
 		switch w := m.writes[rev]; {
 		case w.revokes:

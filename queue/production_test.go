@@ -221,7 +221,9 @@ func TestManageWaitingJobs(t *testing.T) {
 	onBoth(t, func(t *testing.T, q jobs) {
 		ctx := t.Context()
 		q.Store = kv.SubStore(q.Store, "tenant/")
-		a, b, c := enqueue(t, q, "a"), enqueue(t, q, "b", queue.Delay(time.Hour)), enqueue(t, q, "c", queue.Delay(time.Hour))
+		a := enqueue(t, q, "a")
+		b := enqueue(t, q, "b", queue.Delay(time.Hour))
+		c := enqueue(t, q, "c", queue.Delay(time.Hour))
 		must(t, errors.Join(q.Reschedule(ctx, a, 2*time.Hour), q.Reschedule(ctx, c, time.Hour), q.Reschedule(ctx, b, 0)))
 		wantValues(t, q, queue.Delayed, "c", "a")
 		must(t, q.Cancel(ctx, c))

@@ -296,7 +296,9 @@ func TestStalledWorker(t *testing.T) {
 		c := replkvtest.NewCluster(t, 3)
 		leader := c.Leader()
 		q := jobs{Store: c.DB(leader), Prefix: "q/", LeaseTTL: 2 * time.Second}
-		stalled, taken, late := q, make(chan struct{}), make(chan error)
+		stalled := q
+		taken := make(chan struct{})
+		late := make(chan error)
 		stalled.Store = c.DB((leader + 1) % 3)
 		enqueue(t, q, "job")
 		work(t, stalled, 1, func(ctx context.Context, j *job) error {

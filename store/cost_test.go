@@ -124,7 +124,9 @@ func TestCostAfterDeletions(t *testing.T) {
 }
 
 func useOldRange(t *testing.T, size int, key func(int) string, record func(string, int64)) {
-	l, q, next := memLoader(t, Options{}), kv.Prefix("q/"), size
+	l := memLoader(t, Options{})
+	q := kv.Prefix("q/")
+	next := size
 	l.each(0, size, func(i int) *command.Op { return setOp(key(i), "") })
 	l.each(0, size, func(i int) *command.Op { return deleteOp(key(i)) })
 	get := func(reverse bool) kv.Txn {

@@ -38,7 +38,9 @@ func TestCatchingUpBeyondTheCache(t *testing.T) {
 							if err != nil {
 								t.Fatal(err)
 							}
-							after[i], events, more = page.Through, events+len(page.Changes), more || page.Through < page.Newest
+							after[i] = page.Through
+							events += len(page.Changes)
+							more = more || page.Through < page.Newest
 						}
 					}
 				})

@@ -52,9 +52,13 @@ func TestTxnReadLimit(t *testing.T) {
 		for _, format := range []kv.Format{command.Format3, command.Format4} {
 			t.Run(fmt.Sprintf("%s/format%d", name, format), func(t *testing.T) {
 				l := readLimited(t, format)
-				want, wantErr, rev := command.OK, error(nil), l.s.State().Revision+1
+				want := command.OK
+				var wantErr error
+				rev := l.s.State().Revision + 1
 				if !c.fits && format >= command.Format4 {
-					want, wantErr, rev = command.TooLarge, kv.ErrTooLarge, rev-1
+					want = command.TooLarge
+					wantErr = kv.ErrTooLarge
+					rev--
 				}
 				if c.txn.ReadOnly() {
 					if _, err := l.s.ReadTxn(&c.txn); !errors.Is(err, wantErr) {
@@ -89,7 +93,9 @@ func TestRoomForReads(t *testing.T) {
 		for _, format := range []kv.Format{command.Format3, command.Format4} {
 			t.Run(fmt.Sprintf("%s/format%d", name, format), func(t *testing.T) {
 				const n = 40
-				c, l, tried := c, readLimited(t, format), c.tried
+				c := c
+				l := readLimited(t, format)
+				tried := c.tried
 				if format < command.Format4 {
 					tried = n
 					if c.status == command.TooLarge && c.op.Kind == command.Txn {

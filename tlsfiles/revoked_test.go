@@ -44,7 +44,9 @@ func TestRevocations(t *testing.T) {
 		ca := testcert.Issue(t, nil, x509.Certificate{Subject: pkix.Name{CommonName: authority}})
 		return testcert.Issue(t, ca, x509.Certificate{SerialNumber: big.NewInt(serial)}).Leaf
 	}
-	first, second, namesake := issue("one", 1), issue("one", 2), issue("other", 1)
+	first := issue("one", 1)
+	second := issue("one", 2)
+	namesake := issue("other", 1)
 	d := dir{t, t.TempDir()}
 	cert, key := certificate(t, 9)
 	d.write("cert", cert)

@@ -35,11 +35,15 @@ func TestOwnVerification(t *testing.T) {
 			n := memnet.New()
 			config := func(id string) Config {
 				cfg := testConfig(id, id+":1")
-				cfg.Insecure, cfg.TLS, cfg.Dial = false, ours.member(t, id), n.Dialer(id)
+				cfg.Insecure = false
+				cfg.TLS = ours.member(t, id)
+				cfg.Dial = n.Dialer(id)
 				withHandler(&cfg)
 				return cfg
 			}
-			acfg, bcfg, served := config("a"), config("b"), ours.member(t, "b")
+			acfg := config("a")
+			bcfg := config("b")
+			served := ours.member(t, "b")
 			c.change(&acfg, &bcfg, served)
 			startTLS(t, n, bcfg, served, clients)
 			a, err := New(acfg)

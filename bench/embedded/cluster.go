@@ -43,7 +43,9 @@ func Run(ctx context.Context, cfg replkv.Config, fn func(context.Context, *Clust
 	}
 	var c Cluster
 	for _, p := range peers {
-		cfg.Dir, cfg.ID, cfg.Addr = p.Dir, p.Name, p.Addr
+		cfg.Dir = p.Dir
+		cfg.ID = p.Name
+		cfg.Addr = p.Addr
 		if cfg.Listener, err = p.Listen(); err != nil {
 			return err
 		}

@@ -131,11 +131,15 @@ func moveMember(o *options) (err error) {
 	}
 	began, size := time.Now(), db.Status().StateBytes
 	before := load.Spent()
-	ended, last, peak := began, before, size
+	ended := began
+	last := before
+	peak := size
 	for time.Since(ended) < calm {
 		time.Sleep(time.Second)
 		if now := load.Spent(); now.Since(last).Written > 1<<20 {
-			ended, last, peak = time.Now(), now, max(peak, db.Status().StateBytes)
+			ended = time.Now()
+			last = now
+			peak = max(peak, db.Status().StateBytes)
 		}
 	}
 	cost := last.Since(before)

@@ -37,7 +37,9 @@ func (m childMember) Start(extra ...string) (*process.Process, error) {
 
 // Config completes cfg for the member.
 func (m childMember) Config(cfg replkv.Config) replkv.Config {
-	cfg.ID, cfg.Dir, cfg.InsecurePeers = m.ID, m.Dir, true
+	cfg.ID = m.ID
+	cfg.Dir = m.Dir
+	cfg.InsecurePeers = true
 	for pair := range strings.SplitSeq(m.Table, ",") {
 		id, addr, _ := strings.Cut(pair, "=")
 		cfg.InitialCluster = append(cfg.InitialCluster, replkv.Member{ID: id, Addr: addr})

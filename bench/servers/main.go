@@ -181,7 +181,9 @@ func measure(work string, round int, rows []row, results []pair[result]) (err er
 		fmt.Fprintln(os.Stderr, "round", round+1, r.format(measured))
 		for system, m := range measured {
 			sum := &results[i][system]
-			sum.values, sum.cpu, sum.units = append(sum.values, m.values...), sum.cpu+m.cpu, sum.units+m.units
+			sum.values = append(sum.values, m.values...)
+			sum.cpu += m.cpu
+			sum.units += m.units
 		}
 	}
 	return nil

@@ -60,7 +60,9 @@ func (r *run) rounds(name string, l *line) load.Measure {
 	r.fill(waiting, item)
 	head := 0
 	m := r.loop(name, 1, func(ctx context.Context, me *load.Caller) (err error) {
-		oldest, tail, value := item(head), item(head+waiting), r.data.Value(me.Rand)
+		oldest := item(head)
+		tail := item(head + waiting)
+		value := r.data.Value(me.Rand)
 		head++
 		if name != "txn" {
 			if err := s.Set(ctx, tail, value); err != nil {

@@ -161,7 +161,9 @@ func (t *trial) hasTime(n int, began time.Time) bool {
 
 // repeat calls op at most calls times, until the time for a row is over. It records the microseconds of CPU time for a call.
 func (t *trial) repeat(row string, calls int, op func(i int)) {
-	before, began, n := load.Spent(), time.Now(), 0
+	before := load.Spent()
+	began := time.Now()
+	n := 0
 	for ; n < calls && t.err == nil && t.hasTime(n, began); n++ {
 		op(n)
 	}

@@ -170,7 +170,9 @@ func TestUnlockDuringASaveLeavesAPair(t *testing.T) {
 	for name, unlocks := range map[string]bool{"control": false, "unlock": true} {
 		t.Run(name, func(t *testing.T) {
 			withServers(t, func(t *testing.T, c *servers) {
-				ctx, ca, names := t.Context(), &issuer{name: "ca"}, []string{"site.test"}
+				ctx := t.Context()
+				ca := &issuer{name: "ca"}
+				names := []string{"site.test"}
 				check(t, manager(t, c.at[0], ca).ManageSync(ctx, names))
 				then := func() {
 					if unlocks {

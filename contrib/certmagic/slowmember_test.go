@@ -128,7 +128,9 @@ func TestCatchingUpMixesNoPair(t *testing.T) {
 	for _, catchesUp := range []bool{false, true} {
 		t.Run(fmt.Sprint(catchesUp), func(t *testing.T) {
 			withServers(t, func(t *testing.T, c *servers) {
-				ca, ctx, names := &issuer{name: "ca"}, t.Context(), []string{"site.test"}
+				ca := &issuer{name: "ca"}
+				ctx := t.Context()
+				names := []string{"site.test"}
 				other := manager(t, c.at[1], ca)
 				check(t, other.ManageSync(ctx, names))
 				old, err := c.DB(1).Revision(ctx)

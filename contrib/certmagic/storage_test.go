@@ -159,7 +159,8 @@ func TestReadsUnderALockAreCurrent(t *testing.T) {
 func TestLostLock(t *testing.T) {
 	withServers(t, func(t *testing.T, c *servers) {
 		const name, file = "issue_cert_*.site", "certificates/ca/wildcard_.site/wildcard_.site.json"
-		ctx, first, second := t.Context(), c.at[0], c.at[1]
+		ctx := t.Context()
+		first, second := c.at[0], c.at[1]
 		check(t, first.Lock(ctx, name))
 		time.Sleep(time.Minute)
 		check(t, first.RenewLockLease(ctx, name, 30*24*time.Hour))

@@ -82,7 +82,8 @@ func TestEncryptionRollout(t *testing.T) {
 			}
 			after, end := withKeys(t, db, keys), time.Now().Add(time.Minute)
 			for j, pair := range [][2]*replkvscs.Store{{before, after}, {after, before}} {
-				one, other, ended := pair[0], pair[1], fmt.Sprint("ended", i, j)
+				one, other := pair[0], pair[1]
+				ended := fmt.Sprint("ended", i, j)
 				check(t, errors.Join(one.Commit("a", []byte{1}, end), other.Commit("a", []byte{2}, end),
 					one.Commit(ended, nil, end), other.Delete(ended), one.Commit(ended, nil, end)))
 				has(t, one, "map[a:[2]]", ended)

@@ -244,7 +244,9 @@ func TestTransferClaims(t *testing.T) {
 
 func TestRequestClaims(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx, request := replkvtest.NewCluster(t, 3), t.Context(), NewRequest()
+		c := replkvtest.NewCluster(t, 3)
+		ctx := t.Context()
+		request := NewRequest()
 		failure := errors.New("failure")
 		if _, err := DoOnce(ctx, c.DB(0), request, func(tx *replkv.Tx) (string, error) { return "", errors.Join(add(tx, "n", 1), failure) }); !errors.Is(err, failure) {
 			t.Error(err)

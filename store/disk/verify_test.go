@@ -43,7 +43,9 @@ func TestDamagedLargeBlock(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			mem, key, value := vfs.NewMem(), []byte("key"), make([]byte, 800_000)
+			mem := vfs.NewMem()
+			key := []byte("key")
+			value := make([]byte, 800_000)
 			rand.NewChaCha8([32]byte{}).Read(value)
 			db := openEngine(t, mem, suffix == ".blob")
 			must(db.Set(key, value, nil))

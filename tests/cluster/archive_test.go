@@ -166,7 +166,10 @@ func TestArchiveLosesLittleAndRests(t *testing.T) {
 // smallArchive starts a cluster that keeps only 64 KiB of log for the archive.
 func smallArchive(t *testing.T, n int, a archive.Config) *Cluster {
 	c := assemble(t, n, patient(2*time.Second), WithConfig(func(_ int, cfg *replkv.Config) {
-		cfg.Archive, cfg.HistoryAge, cfg.SnapshotLogBytes, cfg.TrailingLogBytes = a, -1, 4<<10, 1
+		cfg.Archive = a
+		cfg.HistoryAge = -1
+		cfg.SnapshotLogBytes = 4 << 10
+		cfg.TrailingLogBytes = 1
 	}))
 	c.in.Edges = func(_ int, e *hook.Edges) { e.SmallPieces, e.TrailingLogs = true, 2 }
 	if err := c.in.Start(); err != nil {

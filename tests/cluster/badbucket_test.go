@@ -28,7 +28,9 @@ func always(verb string, fault membucket.Fault) func(string, string) membucket.F
 // shortRetention runs a single member whose archive keeps a minute.
 func shortRetention(t *testing.T, b archive.Bucket) *Cluster {
 	return NewCluster(t, 1, patient(10*time.Second), WithConfig(func(_ int, cfg *replkv.Config) {
-		cfg.Archive.Bucket, cfg.Archive.Retention, cfg.HistoryAge = b, time.Minute, -1
+		cfg.Archive.Bucket = b
+		cfg.Archive.Retention = time.Minute
+		cfg.HistoryAge = -1
 	}))
 }
 

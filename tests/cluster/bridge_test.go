@@ -88,7 +88,9 @@ func TestSeededCluster(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		ctx, bucket, fs := t.Context(), new(membucket.Bucket), disk.NewMem()
+		ctx := t.Context()
+		bucket := new(membucket.Bucket)
+		fs := disk.NewMem()
 		in := seeded(t, fs, func(int) {})
 		in.At(0).FS = disk.CrashHard(fs)
 		in.Config = func(_ int, cfg *replkv.Config) { cfg.Archive.Bucket = bucket }

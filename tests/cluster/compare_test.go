@@ -81,7 +81,9 @@ func TestScrubFindsChangedValue(t *testing.T) {
 
 // wantKept recovers a store from the state that a member has kept, checks a value, and deletes the state.
 func (c *Cluster) wantKept(i int, key, value string) {
-	t, fs, kept := c.t, c.in.At(i).FS, c.DB(i).Status().Repair.Kept[0]
+	t := c.t
+	fs := c.in.At(i).FS
+	kept := c.DB(i).Status().Repair.Kept[0]
 	cfg := hook.WithEdges(replkv.Config{Dir: "recovered"}, hook.Edges{FS: disk.CrashHard(fs)})
 	if _, err := replkv.Recover(t.Context(), cfg, kept); err != nil {
 		t.Fatal(err)

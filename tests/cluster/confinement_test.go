@@ -33,7 +33,9 @@ func TestCredentialCannotRevokeTheNextLease(t *testing.T) {
 	for name, ahead := range map[string]kv.Revision{"control: leases that exist": -7, "leases of the next revisions": 1} {
 		t.Run(name, func(t *testing.T) {
 			withGuarded(t, func(t *testing.T, c *guarded) {
-				ctx, billing, mail := t.Context(), c.as("billing", time.Hour), c.as("mail", time.Hour)
+				ctx := t.Context()
+				billing := c.as("billing", time.Hour)
+				mail := c.as("mail", time.Hour)
 				const keys = 200
 				var done atomic.Bool
 				var wg sync.WaitGroup
@@ -156,7 +158,11 @@ func TestAuditLogHasJoins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, log := &listed{secret: secret.Generate()}, new(lines)
 		c.Cluster = assemble(t, 2, WithConfig(func(i int, cfg *replkv.Config) {
-			cfg.Addr, cfg.InitialCluster, cfg.Join, cfg.InsecurePeers, cfg.Secret = "", nil, nil, false, c.secret
+			cfg.Addr = ""
+			cfg.InitialCluster = nil
+			cfg.Join = nil
+			cfg.InsecurePeers = false
+			cfg.Secret = c.secret
 			if i == 0 {
 				cfg.Peers, cfg.Logger = peers(0), slog.New(slog.NewTextHandler(log, nil))
 			} else {

@@ -33,8 +33,14 @@ func withGuarded(t *testing.T, test func(*testing.T, *guarded), prepare ...func(
 	synctest.Test(t, func(t *testing.T) {
 		c := &guarded{&listed{secret: secret.Generate()}, new(lines), filepath.Join(t.TempDir(), "refused")}
 		c.Cluster = assemble(t, 1, WithConfig(func(_ int, cfg *replkv.Config) {
-			cfg.Addr, cfg.InitialCluster, cfg.Join, cfg.InsecurePeers = "", nil, nil, false
-			cfg.Peers, cfg.Secret, cfg.RefusedCredentials, cfg.Logger = peers(0), c.secret, c.refused, slog.New(slog.NewTextHandler(c.log, nil))
+			cfg.Addr = ""
+			cfg.InitialCluster = nil
+			cfg.Join = nil
+			cfg.InsecurePeers = false
+			cfg.Peers = peers(0)
+			cfg.Secret = c.secret
+			cfg.RefusedCredentials = c.refused
+			cfg.Logger = slog.New(slog.NewTextHandler(c.log, nil))
 		}))
 		for _, p := range prepare {
 			p(c.Cluster)
@@ -72,8 +78,12 @@ func watching(ctx context.Context, db *client.Client, prefix string) <-chan erro
 
 func TestCredentialEndsOpenWatches(t *testing.T) {
 	withGuarded(t, func(t *testing.T, c *guarded) {
-		brief, lost, other := c.as("brief", 10*time.Second), c.as("lost", time.Hour), c.as("other", time.Hour)
-		ofBrief, ofLost, ofOther := watching(t.Context(), brief, "brief/"), watching(t.Context(), lost, "lost/"), watching(t.Context(), other, "other/")
+		brief := c.as("brief", 10*time.Second)
+		lost := c.as("lost", time.Hour)
+		other := c.as("other", time.Hour)
+		ofBrief := watching(t.Context(), brief, "brief/")
+		ofLost := watching(t.Context(), lost, "lost/")
+		ofOther := watching(t.Context(), other, "other/")
 		time.Sleep(9 * time.Second)
 		if len(ofBrief)+len(ofLost) > 0 {
 			t.Fatal("a watch has ended too early")
@@ -142,7 +152,9 @@ func TestCredentialRunsLocksAndQueues(t *testing.T) {
 
 func TestAuditLog(t *testing.T) {
 	withGuarded(t, func(t *testing.T, c *guarded) {
-		ctx, operator, billing := t.Context(), c.dial(c.secret, 0), c.as("billing", time.Hour)
+		ctx := t.Context()
+		operator := c.dial(c.secret, 0)
+		billing := c.as("billing", time.Hour)
 		const value = "a value that no log may show"
 		var puts []kv.Op
 		for i := range audit.ManyKeys + 100 {

@@ -126,7 +126,9 @@ func TestCompactInKVService(t *testing.T) {
 	} {
 		for way, compact := range map[string]func(context.Context, *grpc.ClientConn, int64) error{"method": compactByMethod, "batch": compactByBatch} {
 			t.Run(c.name+"/"+way, func(t *testing.T) {
-				ctx, db, srv := t.Context(), replkvtest.Open(t), grpc.NewServer()
+				ctx := t.Context()
+				db := replkvtest.Open(t)
+				srv := grpc.NewServer()
 				var rev replkv.Revision
 				l, err := net.Listen("tcp", "127.0.0.1:0")
 				for i := 0; i < 3 && err == nil; i++ {

@@ -29,7 +29,10 @@ func wrongLeader(t *testing.T, voters, keys int, test func(t *testing.T, c *Clus
 		c.in.Registry, c.in.Planted = new(cluster.Registry), true
 		config := c.config
 		c.config = func(i int, cfg *replkv.Config) {
-			cfg.Voters, cfg.ReplaceAfter, cfg.SnapshotLogBytes, cfg.TrailingLogBytes = voters, 12*c.electionTimeout, 16<<10, 24<<10
+			cfg.Voters = voters
+			cfg.ReplaceAfter = 12 * c.electionTimeout
+			cfg.SnapshotLogBytes = 16 << 10
+			cfg.TrailingLogBytes = 24 << 10
 			if config != nil {
 				config(i, cfg)
 			}

@@ -96,8 +96,12 @@ func TestStaleRecordOfAnotherEnvironment(t *testing.T) {
 func TestCopiedVolumes(t *testing.T) {
 	for name, config := range map[string]func(int, *replkv.Config){
 		"in another namespace": nil,
-		"run alone":            func(_ int, cfg *replkv.Config) { cfg.Addr, cfg.Join, cfg.Voters = "m3:1", nil, 0 },
-		"with a list":          func(_ int, cfg *replkv.Config) { cfg.Join, cfg.Peers = nil, "m0=m4:1,m1=m5:1,m2=m3:1" },
+		"run alone": func(_ int, cfg *replkv.Config) {
+			cfg.Addr = "m3:1"
+			cfg.Join = nil
+			cfg.Voters = 0
+		},
+		"with a list": func(_ int, cfg *replkv.Config) { cfg.Join, cfg.Peers = nil, "m0=m4:1,m1=m5:1,m2=m3:1" },
 	} {
 		t.Run(name, func(t *testing.T) { copyIsRefused(t, config) })
 	}
@@ -112,7 +116,9 @@ func copyIsRefused(t *testing.T, config func(int, *replkv.Config)) {
 		i := c.in.Add()
 		s.namespaces[i] = staging
 		s.set(staging, cluster.Name, "m3:1")
-		c.in.At(i).ID, c.in.At(i).FS, c.in.At(i).Out = "m2", copied, true
+		c.in.At(i).ID = "m2"
+		c.in.At(i).FS = copied
+		c.in.At(i).Out = true
 		usual := c.config
 		c.config = config
 		c.Restart(i)
@@ -152,7 +158,9 @@ func TestAllReplicasMoveToAnotherName(t *testing.T) {
 		s.set(production, cluster.Name)
 		s.set(production, "moved:1", "n0:1", "n1:1", "n2:1")
 		for i := range 3 {
-			s.names[i], c.in.At(i).Addr, c.in.At(i).Out = "moved:1", fmt.Sprintf("n%d:1", i), false
+			s.names[i] = "moved:1"
+			c.in.At(i).Addr = fmt.Sprintf("n%d:1", i)
+			c.in.At(i).Out = false
 			c.Restart(i)
 		}
 		c.settles(0, "m0 m1 m2")

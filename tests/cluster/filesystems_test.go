@@ -97,7 +97,11 @@ func TestFileSystems(t *testing.T) {
 					smallLogs(i, cfg)
 					cfg.Logger = slog.New(slog.NewTextHandler(stateErrors{t}, &slog.HandlerOptions{Level: slog.LevelError}))
 				}))
-				c.in.Edges = func(_ int, e *hook.Edges) { e.FS, e.TrailingLogs, e.SmallPieces = wrap(t, e.FS), 1, true }
+				c.in.Edges = func(_ int, e *hook.Edges) {
+					e.FS = wrap(t, e.FS)
+					e.TrailingLogs = 1
+					e.SmallPieces = true
+				}
 				for i := range 3 {
 					c.Restart(i)
 				}

@@ -92,7 +92,9 @@ func onReadPath(name string) bool {
 // without one once the flush has failed.
 func TestScanDuringStall(t *testing.T) {
 	sweep.Heavy(t)
-	fs, fail, stalled := faultfs.New(disk.NewMem()), make(chan struct{}), make(chan struct{})
+	fs := faultfs.New(disk.NewMem())
+	fail := make(chan struct{})
+	stalled := make(chan struct{})
 	log := onLine{"writes are stalled", sync.OnceFunc(func() { close(stalled) })}
 	db := openAlone(t, fs, replkv.Config{Logger: slog.New(slog.NewTextHandler(log, nil)), SnapshotLogBytes: 1 << 30, WriteDeadline: time.Minute})
 	fs.SetFault(func(o faultfs.Op) error {

@@ -57,8 +57,12 @@ func (c *Cluster) asInReadme(i int, cfg *replkv.Config) {
 	for _, m := range c.in.Members[:max(c.in.Founded, i+1)] {
 		list = append(list, replkv.Member{ID: m.ID, Addr: m.Addr})
 	}
-	cfg.InitialCluster, cfg.Join, cfg.InsecurePeers = nil, nil, false
-	cfg.Peers, cfg.Voters, cfg.Secret = peerlist.Format(list...), c.in.Founded, clusterSecret
+	cfg.InitialCluster = nil
+	cfg.Join = nil
+	cfg.InsecurePeers = false
+	cfg.Peers = peerlist.Format(list...)
+	cfg.Voters = c.in.Founded
+	cfg.Secret = clusterSecret
 }
 
 // NewCluster is like replkvtest.NewCluster, but its members have the README's settings by default.

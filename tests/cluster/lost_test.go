@@ -119,7 +119,9 @@ func TestAllMembersHaveLostValues(t *testing.T) {
 func TestSingleStoreHasLostValues(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx, lost := seasoned(t, 1), t.Context(), []string{coldKey(7), coldKey(40)}
+		c := seasoned(t, 1)
+		ctx := t.Context()
+		lost := []string{coldKey(7), coldKey(40)}
 		c.lose(0, lost...)
 
 		// A backup copies files, so it has the loss too. A scrub of the restored store finds that.

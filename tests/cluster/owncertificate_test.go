@@ -64,7 +64,10 @@ func TestInvalidTLSFilesDegradeAMember(t *testing.T) {
 	t.Parallel()
 	for gap, alarm := range map[time.Duration]bool{45 * time.Second: false, 3 * time.Minute: true} {
 		dir := t.TempDir()
-		certFile, keyFile, nextKey, caFile := dir+"/member.crt", dir+"/member.key", dir+"/next.key", dir+"/ca.crt"
+		certFile := dir + "/member.crt"
+		keyFile := dir + "/member.key"
+		nextKey := dir + "/next.key"
+		caFile := dir + "/ca.crt"
 		synctest.Test(t, func(t *testing.T) {
 			year := time.Now().AddDate(1, 0, 0)
 			authority := testcert.Issue(t, nil, x509.Certificate{NotAfter: year})

@@ -289,7 +289,9 @@ func twinWaits(t *testing.T, running bool, leader int) {
 		c.knows(0, 2)
 		c.knows(1, 2)
 		twin := c.in.Add()
-		c.in.At(twin).ID, c.in.At(twin).FS, c.in.At(twin).Out = "m2", copied, true
+		c.in.At(twin).ID = "m2"
+		c.in.At(twin).FS = copied
+		c.in.At(twin).Out = true
 		c.deploy(twin)
 		for end := time.Now().Add(2 * silence); time.Now().Before(end); time.Sleep(electionTimeout / 2) {
 			for i := range 3 {

@@ -27,7 +27,9 @@ func diskless(t *testing.T, byName bool, test func(t *testing.T, c *Cluster, b *
 		b := &membucket.Bucket{}
 		c := assemble(t, 3, patient(time.Second), WithConfig(func(_ int, cfg *replkv.Config) {
 			if cfg.Archive = (archive.Config{Bucket: b, RestoreEmpty: true}); !byName {
-				cfg.InitialCluster, cfg.Peers, cfg.Voters = nil, "m0=m0:1,m1=m1:1,m2=m2:1", 3
+				cfg.InitialCluster = nil
+				cfg.Peers = "m0=m0:1,m1=m1:1,m2=m2:1"
+				cfg.Voters = 3
 			}
 		}))
 		if byName {

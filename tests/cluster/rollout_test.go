@@ -83,7 +83,9 @@ func TestShutdownKeepsTheQuorum(t *testing.T) {
 			diskless(t, true, func(t *testing.T, c *Cluster, _ *membucket.Bucket) {
 				c.Lead(0)
 				c.retire(2) // the others keep the quorum
-				last, began, stopped := c.DB(1), time.Now(), make(chan error, 1)
+				last := c.DB(1)
+				began := time.Now()
+				stopped := make(chan error, 1)
 				go func() { stopped <- last.Shutdown(context.Background()) }()
 				c.says(1, "is shutting down")
 				if c.passesReadyz(1) {

@@ -97,7 +97,9 @@ func TestUnusableMemberLeavesRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var warned [3]atomic.Int64
 		c := NewCluster(t, 3, func(c *Cluster) { c.edges = func(_ int, e *hook.Edges) { e.TrailingLogs = 8 } }, WithConfig(func(i int, cfg *replkv.Config) {
-			cfg.SnapshotLogBytes, cfg.TrailingLogBytes, cfg.Logger = 4*noiseBytes, 4*noiseBytes, slog.New(warnings{slog.DiscardHandler, &warned[i]})
+			cfg.SnapshotLogBytes = 4 * noiseBytes
+			cfg.TrailingLogBytes = 4 * noiseBytes
+			cfg.Logger = slog.New(warnings{slog.DiscardHandler, &warned[i]})
 		}))
 		c.Lead(0)
 		d := c.starve(2, manifests)

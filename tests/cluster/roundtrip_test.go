@@ -48,7 +48,9 @@ func withSpaced(t *testing.T, voters int, trip time.Duration, test func(t *testi
 		c := &spaced{}
 		c.Cluster = NewCluster(t, voters, patient(time.Second), WithConfig(func(i int, cfg *replkv.Config) {
 			cfg.Peers, cfg.InitialCluster = peerlist.Format(cfg.InitialCluster...), nil
-			cfg.Voters, cfg.InsecurePeers, cfg.Secret = voters, false, "k3Jq8ZpW1xVb7Nc5Rt2Ym9Ld4Hs6Fg0AeUoIiXzQwPl"
+			cfg.Voters = voters
+			cfg.InsecurePeers = false
+			cfg.Secret = "k3Jq8ZpW1xVb7Nc5Rt2Ym9Ld4Hs6Fg0AeUoIiXzQwPl"
 			dial := cfg.Dial
 			c.secret, cfg.Dial = cfg.Secret, func(ctx context.Context, addr string) (net.Conn, error) {
 				if refused := c.refused.Load(); refused != nil && addr == "m0:1" && slices.Contains(*refused, i) {

@@ -44,7 +44,10 @@ func withListed(t *testing.T, n int, test func(*testing.T, *listed)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &listed{secret: secret.Generate(), lists: map[int]string{}, secrets: map[int]string{}}
 		c.Cluster = assemble(t, n, WithConfig(func(i int, cfg *replkv.Config) {
-			cfg.Addr, cfg.InitialCluster, cfg.Join, cfg.InsecurePeers = "", nil, nil, false
+			cfg.Addr = ""
+			cfg.InitialCluster = nil
+			cfg.Join = nil
+			cfg.InsecurePeers = false
 			cfg.Peers, cfg.Secret = cmp.Or(c.lists[i], peers(0, 1, 2)), cmp.Or(c.secrets[i], c.secret)
 		}))
 		test(t, c)

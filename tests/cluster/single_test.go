@@ -27,7 +27,10 @@ const longLogValues, longLogValueBytes = 18, 256 << 10
 // newSingle starts a store without an address. change may be nil.
 func newSingle(t *testing.T, change func(*replkv.Config), opts ...Option) *Cluster {
 	return NewCluster(t, 1, append(opts, WithConfig(func(_ int, cfg *replkv.Config) {
-		cfg.Addr, cfg.Dial, cfg.InitialCluster, cfg.InsecurePeers = "", nil, nil, false
+		cfg.Addr = ""
+		cfg.Dial = nil
+		cfg.InitialCluster = nil
+		cfg.InsecurePeers = false
 		if change != nil {
 			change(cfg)
 		}

@@ -29,7 +29,9 @@ func TestStartsStayCheap(t *testing.T) {
 				life(t, archive.Config{Bucket: b}, countLife(t, lives+1))
 			}
 			for range 3 {
-				clone, c, began := b.Clone(), cost{}, processCPU()
+				clone := b.Clone()
+				var c cost
+				began := processCPU()
 				clone.SetFaults(func(string, string) membucket.Fault { c.requests++; return membucket.None })
 				life(t, archive.Config{Bucket: clone}, func(*replkv.DB) { time.Sleep(time.Minute) })
 				c.cpu = processCPU() - began

@@ -52,7 +52,9 @@ var troubles = map[string]struct {
 	},
 	"quota": {
 		config: func(_ *troubled, cfg *replkv.Config) {
-			cfg.QuotaBytes, cfg.SnapshotLogBytes, cfg.TrailingLogBytes = 1<<20, 128<<10, 64<<10 // snapshots flush the state
+			cfg.QuotaBytes = 1 << 20
+			cfg.SnapshotLogBytes = 128 << 10 // snapshots flush the state
+			cfg.TrailingLogBytes = 64 << 10
 		},
 		show: func(s *troubled) bool {
 			return errors.Is(s.write(200_000), replkv.ErrQuota) && s.reports(replkv.CauseQuota)

@@ -18,7 +18,10 @@ import (
 func wallClock(c *Cluster) {
 	c.config = func(_ int, cfg *replkv.Config) {
 		if cfg.WallClockTTL = true; c.in.Len() == 1 {
-			cfg.Addr, cfg.Dial, cfg.InitialCluster, cfg.InsecurePeers = "", nil, nil, false
+			cfg.Addr = ""
+			cfg.Dial = nil
+			cfg.InitialCluster = nil
+			cfg.InsecurePeers = false
 		}
 	}
 }

@@ -158,7 +158,9 @@ func TestRefusals(t *testing.T) {
 func TestDamagedTables(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()
-	d, rng, refused := load(t, 0, "killed"), rand.New(rand.NewPCG(1, 2)), 0
+	d := load(t, 0, "killed")
+	rng := rand.New(rand.NewPCG(1, 2))
+	refused := 0
 	for _, name := range slices.Sorted(maps.Keys(d.files)) {
 		for i := 0; i < 10 && strings.HasSuffix(name, ".sst"); i++ {
 			mem, b := d.inMemory(t), slices.Clone(d.files[name])

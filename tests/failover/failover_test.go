@@ -60,7 +60,9 @@ func TestOneElectionInAPeak(t *testing.T) {
 	}{{"silence", 3, vanish}, {"a proxy", 3, killBehindProxy}, {"five voters", 5, vanish}} {
 		t.Run(test.name, func(t *testing.T) {
 			withCluster(t, test.voters, func(b *testbed) {
-				rounds, repeated, lost := sweep.Size(5, 50), 0, 0
+				rounds := sweep.Size(5, 50)
+				repeated := 0
+				lost := 0
 				var pauses []time.Duration
 				for range rounds {
 					leader := b.leader()

@@ -58,8 +58,13 @@ func (b *testbed) check(err error) {
 }
 
 func (b *testbed) configure(_ int, cfg *replkv.Config) {
-	cfg.Peers, cfg.Voters, cfg.Secret = peerlist.Format(cfg.InitialCluster...), b.Len(), "k3Jq8ZpW1xVb7Nc5Rt2Ym9Ld4Hs6Fg0AeUoIiXzQwPl"
-	cfg.InitialCluster, cfg.InsecurePeers, cfg.ElectionTimeout, cfg.CacheBytes = nil, false, electionTimeout, 8<<20
+	cfg.Peers = peerlist.Format(cfg.InitialCluster...)
+	cfg.Voters = b.Len()
+	cfg.Secret = "k3Jq8ZpW1xVb7Nc5Rt2Ym9Ld4Hs6Fg0AeUoIiXzQwPl"
+	cfg.InitialCluster = nil
+	cfg.InsecurePeers = false
+	cfg.ElectionTimeout = electionTimeout
+	cfg.CacheBytes = 8 << 20
 	dial := cfg.Dial
 	cfg.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 		if closed := b.firewalled.Load(); closed != nil && *closed == addr {

@@ -63,7 +63,9 @@ func TestDirectories(t *testing.T) {
 		for _, settings := range []string{"alone", "port", "list", "id", "token", "restore"} {
 			run(t, dir.kind+"/"+settings, func(s *site) {
 				dir.create(s)
-				cfg, used, member := s.alone("a"), dir.id != "", dir.kind == "member"
+				cfg := s.alone("a")
+				used := dir.id != ""
+				member := dir.kind == "member"
 				refusal := func() error { return errOf(s.try(cfg)) }
 				switch settings {
 				case "port", "list":

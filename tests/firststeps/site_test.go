@@ -46,7 +46,10 @@ func (s *site) alone(host string) replkv.Config {
 
 func (s *site) listed(host, id, peers string) replkv.Config {
 	cfg := s.alone(host)
-	cfg.ID, cfg.Peers, cfg.Voters, cfg.Secret = id, peers, 3, s.secret
+	cfg.ID = id
+	cfg.Peers = peers
+	cfg.Voters = 3
+	cfg.Secret = s.secret
 	return cfg
 }
 

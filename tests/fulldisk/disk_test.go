@@ -198,7 +198,9 @@ func (f *smallFile) grow(end int64) error {
 		d.least = 0
 		return &fs.PathError{Op: "write", Path: "file", Err: syscall.ENOSPC}
 	}
-	f.inode.bytes, d.free, d.least = f.inode.bytes+more, d.free-more, min(d.least, d.free-more)
+	f.inode.bytes += more
+	d.free -= more
+	d.least = min(d.least, d.free)
 	return nil
 }
 

@@ -63,7 +63,9 @@ func (w *world) txn(s shape) (txn replkv.Txn, bytes int64) {
 func (w *world) write(s shape, bytes int64) (accepted bool) {
 	w.Helper()
 	for accepted = true; accepted && bytes > 0; w.sleep(s.pause) {
-		txns, errs, began := make([]replkv.Txn, s.writers), make([]error, s.writers), time.Now()
+		txns := make([]replkv.Txn, s.writers)
+		errs := make([]error, s.writers)
+		began := time.Now()
 		var writers sync.WaitGroup
 		for i := range txns {
 			db, n := w.db(), int64(0)

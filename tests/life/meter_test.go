@@ -49,7 +49,9 @@ func (m *meter) sample() (s sample) {
 		files, _ := m.usage(m.w.dirs[i])
 		_, state := m.usage(filepath.Join(m.w.dirs[i], "state"))
 		_, log := m.usage(filepath.Join(m.w.dirs[i], "log"))
-		s.files, s.state, s.log = s.files+files, max(s.state, state), max(s.log, log)
+		s.files += files
+		s.state = max(s.state, state)
+		s.log = max(s.log, log)
 	}
 	if m.w.bucket != nil {
 		for o, err := range m.w.bucket.List(m.w.ctx, "", "") {
@@ -62,7 +64,9 @@ func (m *meter) sample() (s sample) {
 	}
 	s.heap = liveHeap()
 	runtime.ReadMemStats(&mem)
-	m.at, m.cpu, m.allocated = time.Now(), cpuTime(m.w.t), mem.TotalAlloc
+	m.at = time.Now()
+	m.cpu = cpuTime(m.w.t)
+	m.allocated = mem.TotalAlloc
 	return s
 }
 

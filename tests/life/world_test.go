@@ -61,11 +61,17 @@ func openWorld(t *testing.T, l life, f form) *world {
 			m := founders[i]
 			listener, err := network.Listen(m.Addr)
 			check(t, err)
-			cfg.ID, cfg.Addr, cfg.InitialCluster = m.ID, m.Addr, founders
-			cfg.Listener, cfg.Dial, cfg.InsecurePeers = listener, network.Dialer(m.ID), true
+			cfg.ID = m.ID
+			cfg.Addr = m.Addr
+			cfg.InitialCluster = founders
+			cfg.Listener = listener
+			cfg.Dial = network.Dialer(m.ID)
+			cfg.InsecurePeers = true
 			cfg.Archive = archive.Config{Bucket: w.bucket, Retention: w.retention}
 		}
-		w.dbs, w.dirs, w.cfgs = append(w.dbs, nil), append(w.dirs, cfg.Dir), append(w.cfgs, hook.WithEdges(cfg, hook.Edges{FS: noSync{disk.Default}}))
+		w.dbs = append(w.dbs, nil)
+		w.dirs = append(w.dirs, cfg.Dir)
+		w.cfgs = append(w.cfgs, hook.WithEdges(cfg, hook.Edges{FS: noSync{disk.Default}}))
 		t.Cleanup(func() {
 			if w.dbs[i] != nil {
 				check(t, cluster.CloseAndCheck(w.dbs[i]))

@@ -26,7 +26,9 @@ func TestMain(m *testing.M) {
 func runMember(dir string) {
 	cfg := replkv.Config{Dir: dir, Logger: slog.Default()}
 	if cfg.Peers = os.Getenv("MEMBER_PEERS"); cfg.Peers != "" {
-		cfg.ID, cfg.Voters, cfg.Secret = os.Getenv("MEMBER_ID"), 3, os.Getenv("REPLKV_SECRET") // all members share one host name
+		cfg.ID = os.Getenv("MEMBER_ID") // all members share one host name
+		cfg.Voters = 3
+		cfg.Secret = os.Getenv("REPLKV_SECRET")
 	}
 	db, err := replkv.Open(cfg)
 	if err != nil {
@@ -71,7 +73,9 @@ func obey(db *replkv.DB, line string) (n int, err error) {
 	if ttl > 0 {
 		opts = append(opts, replkv.TTL(ttl))
 	}
-	w, value, random := replkv.NewBulkWriter(ctx, db), make([]byte, size), rand.NewChaCha8([32]byte{})
+	w := replkv.NewBulkWriter(ctx, db)
+	value := make([]byte, size)
+	random := rand.NewChaCha8([32]byte{})
 	for i := first; i < end; i++ { // the keys are in no order, and the values do not compress
 		random.Read(value)
 		if err := w.Set(fmt.Sprintf("sessions/%016x", uint64(i)*0x9e3779b97f4a7c15), value, opts...); err != nil {

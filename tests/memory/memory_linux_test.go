@@ -42,7 +42,9 @@ func TestSingleStore(t *testing.T) {
 }
 
 func TestThreeMembers(t *testing.T) {
-	ids, dirs, peers := []string{"a", "b", "c"}, []string{t.TempDir(), t.TempDir(), t.TempDir()}, ""
+	ids := []string{"a", "b", "c"}
+	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}
+	peers := ""
 	for _, id := range ids {
 		addr, err := process.ReserveAddr()
 		if err != nil {

@@ -102,7 +102,9 @@ func (n *nemesis) crawl(i int) (string, func()) {
 // that looks like a process that hardly runs.
 func (n *nemesis) stutter(i int) (string, func()) {
 	period := pick(n.rng, n.r.plan.election/5, 2*n.r.plan.election)
-	frozen, began, limit := period*9/10, time.Now(), n.limiter(i, true, true)
+	frozen := period * 9 / 10
+	began := time.Now()
+	limit := n.limiter(i, true, true)
 	ctx, end := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() {

@@ -76,7 +76,9 @@ func (o *operator) isolate(i int) string {
 
 // distort gives each replica stale or partial answers to its look-ups, which change now and then.
 func (o *operator) distort() string {
-	stale, salt, period := o.names.Listed(), o.rng.Uint64(), o.within(4*o.r.plan.election)
+	stale := o.names.Listed()
+	salt := o.rng.Uint64()
+	period := o.within(4 * o.r.plan.election)
 	o.names.Distort(func(asker string, listed []string) []string {
 		n := salt + uint64(time.Now().UnixNano()/int64(period))
 		for _, c := range asker {

@@ -61,8 +61,13 @@ func newDiskless(r *run) *diskless {
 		d.archive.Cipher = maskCipher{}
 	}
 	p := &r.plan
-	p.members, p.election, p.request = d.voters, time.Second*pick[time.Duration](rng, 2, 3), 5*time.Second
-	p.remote, p.rollout, p.grows, p.workloads = false, false, false, nil
+	p.members = d.voters
+	p.election = time.Second * pick[time.Duration](rng, 2, 3)
+	p.request = 5 * time.Second
+	p.remote = false
+	p.rollout = false
+	p.grows = false
+	p.workloads = nil
 	p.snapshot, p.delay = max(p.snapshot, 8<<10), min(p.delay, 10*time.Millisecond)
 	d.provider, d.ledger = newProvider(r, d.brief), newLedger(r)
 	return d

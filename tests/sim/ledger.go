@@ -93,7 +93,9 @@ func (l *ledger) set(ctx context.Context, db *replkv.DB) error {
 	if revision <= l.floor {
 		l.r.fail("revisions have fallen: a write has got %d, but an earlier life had reached %d", revision, l.floor)
 	}
-	w.revision, w.at, l.highest = revision, time.Now(), max(l.highest, revision)
+	w.revision = revision
+	w.at = time.Now()
+	l.highest = max(l.highest, revision)
 	return nil
 }
 

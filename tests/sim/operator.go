@@ -59,7 +59,9 @@ func (o *operator) note(format string, args ...any) { o.r.log.add("nemesis", for
 func (o *operator) inside() (err error) {
 	r := o.r
 	o.c = cluster.New(o.voters)
-	r.c, o.c.Config, o.c.Edges = o.c, o.configure, func(i int, e *hook.Edges) { e.SmallPieces = smallPieces(i) }
+	r.c = o.c
+	o.c.Config = o.configure
+	o.c.Edges = func(i int, e *hook.Edges) { e.SmallPieces = smallPieces(i) }
 	if o.rng.IntN(4) > 0 {
 		o.c.Registry = &o.names
 		for range o.rng.IntN(o.voters) { // too few for two clusters
@@ -96,12 +98,18 @@ func (o *operator) inside() (err error) {
 
 func (o *operator) configure(i int, cfg *replkv.Config) {
 	o.r.plan.configure(cfg)
-	cfg.Voters, cfg.ReplaceAfter, cfg.AvoidLeading = o.voters, o.replaceAfter, i == int(o.r.cfg.Seed%8)
+	cfg.Voters = o.voters
+	cfg.ReplaceAfter = o.replaceAfter
+	cfg.AvoidLeading = i == int(o.r.cfg.Seed%8)
 	if o.list != "" {
-		cfg.InitialCluster, cfg.Join, cfg.Peers = nil, nil, o.list
+		cfg.InitialCluster = nil
+		cfg.Join = nil
+		cfg.Peers = o.list
 	}
 	if m := o.c.At(i); o.alone {
-		cfg.Addr, cfg.Join, cfg.Peers = m.Addr, nil, peerlist.Format(replkv.Member{ID: m.ID, Addr: m.Addr})
+		cfg.Addr = m.Addr
+		cfg.Join = nil
+		cfg.Peers = peerlist.Format(replkv.Member{ID: m.ID, Addr: m.Addr})
 	}
 	o.r.observe(cfg)
 	o.r.log.add(cfg.ID, "opens at %s", o.c.At(i).Addr)

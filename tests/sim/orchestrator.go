@@ -66,8 +66,13 @@ func newOrchestrator(r *run) *orchestrator {
 		eager:    rng.IntN(4) > 0,
 		zoned:    rng.IntN(2) == 0}
 	p := &r.plan
-	p.members, p.election, p.request = podVoters, time.Second, 10*time.Second // the manifests keep the defaults
-	p.remote, p.rollout, p.grows = false, false, false
+	p.members = podVoters
+	// The manifests keep the default timeouts.
+	p.election = time.Second
+	p.request = 10 * time.Second
+	p.remote = false
+	p.rollout = false
+	p.grows = false
 	p.pause, p.snapshot = 4*p.pause, max(p.snapshot, 8<<10) // the load lasts for minutes
 	p.delay = min(p.delay, 10*time.Millisecond)
 	return o
@@ -118,7 +123,9 @@ func (o *orchestrator) withApplication(do func() error) (err error) {
 
 func (o *orchestrator) configure(i int, cfg *replkv.Config) {
 	o.r.plan.configure(cfg)
-	cfg.Voters, cfg.ClusterToken, cfg.Zone = podVoters, "production", o.zones[i]
+	cfg.Voters = podVoters
+	cfg.ClusterToken = "production"
+	cfg.Zone = o.zones[i]
 	cfg.ReplaceAfter = o.set.ReplaceAfter
 	if !o.set.Stateful {
 		cfg.Archive = archive.Config{Bucket: &o.r.bucket, RestoreEmpty: true}

@@ -145,7 +145,10 @@ func (r *run) startRival(rival *writer) error {
 	rival.Founded = r.c.Founded
 	for _, m := range r.c.Members {
 		twin := rival.At(rival.Add())
-		twin.ID, twin.Addr, twin.Out, twin.FS = m.ID, m.Addr, m.Out, disk.CrashHard(m.FS)
+		twin.ID = m.ID
+		twin.Addr = m.Addr
+		twin.Out = m.Out
+		twin.FS = disk.CrashHard(m.FS)
 	}
 	for _, i := range r.c.Up() {
 		if err := rival.Open(i); err != nil {

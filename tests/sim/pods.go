@@ -172,7 +172,9 @@ func (o *orchestrator) remove(p *pod) {
 // killNode cuts the power of a pod's node, so that no connection is reset. The node is deleted after d.
 func (o *orchestrator) killNode(p *pod, d time.Duration) {
 	o.note("the node of %s dies", p.member.ID)
-	p.lastSeen, p.died, p.nodeDeleted = p.view(), time.Now(), time.Now().Add(d)
+	p.lastSeen = p.view()
+	p.died = time.Now()
+	p.nodeDeleted = time.Now().Add(d)
 	o.c.Net.Isolate(hostOf(p.addr))
 	o.kill(p)
 	p.member.Out = true

@@ -76,7 +76,9 @@ func (n *nemesis) rotOne(ctx context.Context, i int, planted bool) error {
 // become well and right. A value changes only among five voters, because two faults among three can leave no majority.
 func (n *nemesis) rotTwo(ctx context.Context, voters []int) error {
 	n.r.count(countRotTwo)
-	victims, third, planted := voters[:2], voters[2], len(voters) >= 5 && n.rng.IntN(2) == 0
+	victims := voters[:2]
+	third := voters[2]
+	planted := len(voters) >= 5 && n.rng.IntN(2) == 0
 	if planted {
 		if err := n.awaitAgreement(ctx); err != nil {
 			return err

@@ -20,7 +20,9 @@ func onFive(t *testing.T, seed uint64, siege func(t *testing.T, n *nemesis)) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.members, p.rollout, p.remote = 5, false, false
+		p.members = 5
+		p.rollout = false
+		p.remote = false
 		r := newRun(cfg, p)
 		synctest.Test(t, func(t *testing.T) {
 			r.log = &timeline{began: time.Now()}

@@ -61,8 +61,12 @@ func TestIndexesBesideFormat2(t *testing.T) {
 		t.Skip("set REPLKV_UPGRADE=1 to run this test")
 	}
 	t.Parallel()
-	db, ctx, seed := replkvtest.Open(t), t.Context(), sweep.Seed()
-	old, rng, model := startProgram(t, db, "tables", format2), rand.New(rand.NewPCG(seed, 1)), map[string]string{}
+	db := replkvtest.Open(t)
+	ctx := t.Context()
+	seed := sweep.Seed()
+	old := startProgram(t, db, "tables", format2)
+	rng := rand.New(rand.NewPCG(seed, 1))
+	model := map[string]string{}
 	without := kv.IndexedTable[string]{Store: db, Prefix: "t/"}
 	with := without
 	with.Indexes = []kv.Index[string]{{Name: "x", Values: strings.Fields}}

@@ -20,7 +20,9 @@ type single struct {
 
 func openSingle(ctx context.Context, c reader.Config) (reader.Store, error) {
 	cfg := embed.NewConfig()
-	cfg.Dir, cfg.QuotaBackendBytes, cfg.LogLevel = c.Dir, 8<<30, "panic"
+	cfg.Dir = c.Dir
+	cfg.QuotaBackendBytes = 8 << 30
+	cfg.LogLevel = "panic"
 	cfg.ListenPeerUrls, cfg.ListenClientUrls = nil, nil
 	server, err := embed.StartEtcd(cfg)
 	if err != nil {

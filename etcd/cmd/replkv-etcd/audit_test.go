@@ -132,7 +132,9 @@ func TestAuditLogHidesPasswordsInURLs(t *testing.T) {
 
 // An attempt to join without being added must leave a trace at the leader.
 func TestAuditLogHasRefusedJoins(t *testing.T) {
-	a, ctx, b := startAudited(t), patient(t), newTestMember(t, "b", "http")
+	a := startAudited(t)
+	ctx := patient(t)
+	b := newTestMember(t, "b", "http")
 	before := len(a.log.String())
 	join := b.flags(b.advertise(), "--initial-cluster-state=existing", fmt.Sprintf("--initial-cluster=a=%s,b=%s", a.peer, b.peer))
 	if err := run(ctx, join, noEnv, io.Discard, io.Discard); err == nil {

@@ -21,7 +21,9 @@ func serveDNS(t *testing.T, service string) {
 			return
 		}
 		q := m.Questions[0]
-		m.Response, m.Authoritative, m.Additionals = true, true, nil
+		m.Response = true
+		m.Authoritative = true
+		m.Additionals = nil
 		add := func(body dnsmessage.ResourceBody) {
 			m.Answers = append(m.Answers, dnsmessage.Resource{Header: dnsmessage.ResourceHeader{Name: q.Name, Class: q.Class}, Body: body})
 		}

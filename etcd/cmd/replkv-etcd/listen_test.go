@@ -56,7 +56,10 @@ func TestPorts(t *testing.T) {
 	stale.SetUnlinkOnClose(false)
 	stale.Close()
 
-	m, web, scrape, secondPeer := newTestMember(t, "a", "http"), freeURL(t, "http"), freeURL(t, "http"), freeURL(t, "http")
+	m := newTestMember(t, "a", "http")
+	web := freeURL(t, "http")
+	scrape := freeURL(t, "http")
+	secondPeer := freeURL(t, "http")
 	secureWeb := strings.Replace(web, "http", "https", 1)
 	ctx, stop := context.WithCancel(patient(t))
 	done := make(chan error, 1)

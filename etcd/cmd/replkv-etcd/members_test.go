@@ -145,7 +145,9 @@ func TestMoveWithoutRoster(t *testing.T) {
 func TestLifeOfMembers(t *testing.T) {
 	t.Parallel()
 	ctx := patient(t)
-	a, b, c := newTestMember(t, "a", "https"), newTestMember(t, "b", "https"), newTestMember(t, "c", "https")
+	a := newTestMember(t, "a", "https")
+	b := newTestMember(t, "b", "https")
+	c := newTestMember(t, "c", "https")
 	launch := func(m *testMember, flags ...string) func() {
 		return start(t, m.flags(append(flags, "--peer-auto-tls", "--max-learners=1")...)...)
 	}

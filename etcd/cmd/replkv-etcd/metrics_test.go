@@ -90,7 +90,8 @@ func TestEtcdSeries(t *testing.T) {
 	}
 	other := "b"
 	if leader.db.Status().Role != "leader" {
-		leader, follower, other = follower, leader, "a"
+		leader, follower = follower, leader
+		other = "a"
 	}
 	put := &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 50_000)}
 	if _, err := leader.kv.Put(ctx, put); err != nil {

@@ -101,7 +101,9 @@ func callEmpty(ctx context.Context, conn *grpc.ClientConn, method string) error 
 // TestOnlyRootOperates calls every method of replkv's services, and the routes of the status page, on both ports.
 func TestOnlyRootOperates(t *testing.T) {
 	t.Parallel()
-	ctx, m, page := patient(t), newTestMember(t, "a", "http"), freeURL(t, "http")
+	ctx := patient(t)
+	m := newTestMember(t, "a", "http")
+	page := freeURL(t, "http")
 	start(t, m.flags(m.advertise(), "--bcrypt-cost=4", "--archive", t.TempDir(), "--status-page", page, "--status-keys")...)
 	c := connect(t, m.client)
 	must(t)(c.Put(ctx, "visible", "v"))
@@ -166,8 +168,12 @@ func TestOnlyRootOperates(t *testing.T) {
 
 func TestWarnsBeforeCertificateExpires(t *testing.T) {
 	t.Parallel()
-	ctx, m, dir := patient(t), newTestMember(t, "a", "http"), t.TempDir()
-	cert, key, log := filepath.Join(dir, "cert"), filepath.Join(dir, "key"), filepath.Join(dir, "log")
+	ctx := patient(t)
+	m := newTestMember(t, "a", "http")
+	dir := t.TempDir()
+	cert := filepath.Join(dir, "cert")
+	key := filepath.Join(dir, "key")
+	log := filepath.Join(dir, "log")
 	expires := time.Now().Add(time.Hour).Truncate(time.Second)
 	testcert.Write(t, testcert.Issue(t, nil, x509.Certificate{NotBefore: expires.AddDate(-1, 0, 0), NotAfter: expires}), cert, key)
 	start(t, m.flags(m.advertise(), "--listen-client-urls", m.client+","+freeURL(t, "https"), "--cert-file", cert, "--key-file", key, "--log-outputs", log)...)

@@ -65,7 +65,9 @@ func pasted(t *testing.T, err error, command string) []string {
 // TestSuggestedImport starts on a directory of etcd, and runs the command that the error suggests.
 func TestSuggestedImport(t *testing.T) {
 	t.Parallel()
-	ctx, old, m := patient(t), newTestMember(t, "old", "http"), newTestMember(t, "a", "http")
+	ctx := patient(t)
+	old := newTestMember(t, "old", "http")
+	m := newTestMember(t, "a", "http")
 	start(t, old.flags(old.advertise())...)
 	c := connect(t, old.client)
 	must(t)(c.Put(ctx, "k", "v"))

@@ -59,7 +59,9 @@ func TestVoteCountsOnceCommitted(t *testing.T) {
 // TestAddedMemberVotesOnceHealthy also checks that --require-member-add refuses a member that was not added.
 func TestAddedMemberVotesOnceHealthy(t *testing.T) {
 	t.Parallel()
-	ctx, a, b := patient(t), newTestMember(t, "a", "http"), newTestMember(t, "b's", "http")
+	ctx := patient(t)
+	a := newTestMember(t, "a", "http")
+	b := newTestMember(t, "b's", "http")
 	start(t, a.flags(a.advertise(), "--require-member-add")...)
 	c := connect(t, a.client)
 	awaitMembers(t, ctx, c, a.String())
@@ -113,7 +115,9 @@ func TestAddedMemberVotesOnceHealthy(t *testing.T) {
 // TestAuthenticationRequiresAdd lets a member past the roster's question, as one that does not ask would get.
 func TestAuthenticationRequiresAdd(t *testing.T) {
 	t.Parallel()
-	ctx, a, b := patient(t), newTestMember(t, "a", "http"), newTestMember(t, "b", "http")
+	ctx := patient(t)
+	a := newTestMember(t, "a", "http")
+	b := newTestMember(t, "b", "http")
 	start(t, a.flags(a.advertise(), "--bcrypt-cost=4")...)
 	c := connect(t, a.client)
 	awaitMembers(t, ctx, c, a.String())

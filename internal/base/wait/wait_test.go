@@ -13,7 +13,9 @@ import (
 
 func TestPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cause, wake, began := errors.New("ended"), make(chan struct{}, 1), time.Now()
+		cause := errors.New("ended")
+		wake := make(chan struct{}, 1)
+		began := time.Now()
 		ctx, cancel := context.WithTimeoutCause(t.Context(), 3*time.Second, cause)
 		defer cancel()
 		Wake(wake)

@@ -7,7 +7,9 @@ import (
 )
 
 func TestReachable(t *testing.T) {
-	set, leased, count := kv.SetOp("k", nil), kv.SetOp("k", nil), kv.GetOp(kv.Prefix("p"))
+	set := kv.SetOp("k", nil)
+	leased := kv.SetOp("k", nil)
+	count := kv.GetOp(kv.Prefix("p"))
 	leased.Lease, count.CountOnly = 7, true
 	for _, c := range []struct {
 		txn    kv.Txn

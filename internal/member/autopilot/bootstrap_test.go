@@ -45,7 +45,9 @@ func TestFounding(t *testing.T) {
 		"the same ID":    {func(v *bootstrapView) { v.others[1].ID = "a" }, false, "", "two replicas have the ID a"},
 		"a single voter": {func(v *bootstrapView) { v.self.Voters, v.others = 1, nil }, false, "", "at least 3 voters"},
 		"another founding": {func(v *bootstrapView) {
-			v.others[0].Cluster, v.others[0].Members, v.others[0].Lineage = other, []kv.Member{{}}, other
+			v.others[0].Cluster = other
+			v.others[0].Members = []kv.Member{{}}
+			v.others[0].Lineage = other
 		}, false, "", "b is founding"},
 		"one is restoring":       {func(v *bootstrapView) { v.others[0].Restoring = true }, false, "", "b is turning to the archive"},
 		"only one would restore": {func(v *bootstrapView) { v.others[0].Archive = UsedArchive }, false, "", "but this member does not"},
@@ -107,7 +109,9 @@ func TestSilentAddresses(t *testing.T) {
 			}
 			lineage := deriveHistoryID(all)
 			for _, p := range all[1:] {
-				p.ProposedBootstrap, p.Lineage, p.Members = lineage, lineage, list
+				p.ProposedBootstrap = lineage
+				p.Lineage = lineage
+				p.Members = list
 				answers.Peers = append(answers.Peers, p)
 			}
 			m := &LocalMember{Settings{ID: all[0].ID, Search: search, Voters: c.voters, Restores: c.archive != NoArchive},

@@ -86,7 +86,11 @@ func (w *world) round(t *testing.T, m *LocalMember, n Notes) (Step, Notes) {
 var conditions = func() (all []func(m *LocalMember, n int)) {
 	member := func(cluster, lineage [16]byte, running bool, more func(*LocalMember)) func(*LocalMember, int) {
 		return func(m *LocalMember, n int) {
-			m.Cluster, m.Lineage, m.HasData, m.AtMostFirstEntry, m.Members = cluster, lineage, running, !running, membersOf(n)
+			m.Cluster = cluster
+			m.Lineage = lineage
+			m.HasData = running
+			m.AtMostFirstEntry = !running
+			m.Members = membersOf(n)
 			more(m)
 		}
 	}
@@ -202,7 +206,9 @@ func TestOneFounding(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		voters := 3 + 2*rng.IntN(2)
 		n := voters + rng.IntN(voters)
-		members, notes, founders := make([]*LocalMember, n), make([]Notes, n), map[[16]byte]int{}
+		members := make([]*LocalMember, n)
+		notes := make([]Notes, n)
+		founders := map[[16]byte]int{}
 		for i := range members {
 			members[i] = replica(i, n, ByName)
 			members[i].Voters = voters
@@ -219,7 +225,9 @@ func TestOneFounding(t *testing.T) {
 				}
 			}
 			if m.Now = noon.Add(time.Duration(step) * time.Second); faulty && rng.IntN(30) == 0 {
-				m.ProcessID, m.Sees, notes[i] = m.ProcessID+"'", [16]byte{}, Notes{}
+				m.ProcessID += "'"
+				m.Sees = [16]byte{}
+				notes[i] = Notes{}
 			}
 			var s Step
 			s, notes[i] = w.round(t, m, notes[i])
@@ -227,7 +235,9 @@ func TestOneFounding(t *testing.T) {
 			case Promise:
 				m.Lineage = s.Lineage
 			case Found:
-				m.Cluster, m.Members, m.Unconfirmed = m.Lineage, s.Voters, ""
+				m.Cluster = m.Lineage
+				m.Members = s.Voters
+				m.Unconfirmed = ""
 				founders[m.Lineage]++
 			}
 		}

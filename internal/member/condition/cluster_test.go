@@ -93,7 +93,10 @@ func (c *cluster) elect() {
 
 // compare lets a member compare the data. It returns false if that has found a difference.
 func (c *cluster) compare(self *member) (bool, error) {
-	votes, first, differ, complete := make([]Vote, len(c.members)), "", false, true
+	votes := make([]Vote, len(c.members))
+	first := ""
+	differ := false
+	complete := true
 	for i := range c.members {
 		m := &c.members[i]
 		if votes[i] = (Vote{ID: m.id}); m.up {
@@ -148,7 +151,9 @@ func (c *cluster) step(i int) error {
 		}
 		if p := (Peer{Member: kv.Member{ID: m.id}, Err: errFault}); j != i {
 			if m.up {
-				p.Condition, p.Err, p.Ready = m.condition(), nil, true
+				p.Condition = m.condition()
+				p.Err = nil
+				p.Ready = true
 			}
 			s.Peers = append(s.Peers, p)
 		}
@@ -204,7 +209,9 @@ func replace(self, source *member) error {
 		self.disputed && self.sources == nil && keeping != KeepForOperator:
 		return fmt.Errorf("%s does not keep its state for long enough", self.id)
 	}
-	self.value, self.ailment, self.trusted = source.value, none, nil
+	self.value = source.value
+	self.ailment = none
+	self.trusted = nil
 	self.sources = slices.DeleteFunc(append(slices.Clone(source.sources), source.id), func(id string) bool { return id == self.id })
 	return nil
 }

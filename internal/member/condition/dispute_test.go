@@ -74,8 +74,12 @@ func TestTrialOf(t *testing.T) {
 	member := func(id string, g Grade, sources ...string) Peer {
 		return Peer{Member: kv.Member{ID: id}, Condition: Condition{Grade: g, Sources: sources}}
 	}
-	own, copied, source := member("new", Well), member("new", Well, "source"), member("source", Well)
-	other, sibling, silent := member("other", Well), member("sibling", Well, "source"), Peer{Member: kv.Member{ID: "silent"}, Err: errFault}
+	own := member("new", Well)
+	copied := member("new", Well, "source")
+	source := member("source", Well)
+	other := member("other", Well)
+	sibling := member("sibling", Well, "source")
+	silent := Peer{Member: kv.Member{ID: "silent"}, Err: errFault}
 	for name, c := range map[string]struct {
 		members  []Peer
 		disputed bool

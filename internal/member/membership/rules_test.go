@@ -130,7 +130,9 @@ func TestFormatNeedsEveryMember(t *testing.T) {
 }
 
 func TestIsNew(t *testing.T) {
-	founding, old, joined := confirmation{founder: true, founding: true}, confirmation{founder: true}, confirmation{}
+	founding := confirmation{founder: true, founding: true}
+	old := confirmation{founder: true}
+	joined := confirmation{}
 	for _, c := range []struct {
 		name    string
 		answers []confirmation

@@ -8,7 +8,9 @@ import (
 )
 
 func TestMoves(t *testing.T) {
-	del, set, exists := kv.DeleteOp(kv.Key("a")), kv.SetOp("b", nil), []kv.Compare{kv.RevisionIs("a", 7)}
+	del := kv.DeleteOp(kv.Key("a"))
+	set := kv.SetOp("b", nil)
+	exists := []kv.Compare{kv.RevisionIs("a", 7)}
 	move := kv.Txn{If: exists, Then: []kv.Op{del, set}}
 	for name, c := range map[string]struct {
 		txn  kv.Txn

@@ -137,7 +137,9 @@ func TestLendsOnlyEqualChanges(t *testing.T) {
 	change := func(fill string) kv.Change {
 		return kv.Change{Revision: 5, Events: []kv.Event{{Item: kv.Item{Key: "k", Value: []byte(strings.Repeat(fill, leastLent))}}}}
 	}
-	first, same, other := change("a"), change("a"), change("b")
+	first := change("a")
+	same := change("a")
+	other := change("b")
 	taken := []*loan{l.take(&first), l.take(&same), l.take(&other)}
 	if &same.Events[0] != &first.Events[0] || other.Events[0].Item.Value[0] != 'b' {
 		t.Error("only the equal changes must share their events")

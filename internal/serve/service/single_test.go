@@ -38,7 +38,10 @@ func TestSingleWritesAsk(t *testing.T) {
 			asked = nil
 		}
 	}
-	ctx, keys, leases, text := t.Context(), &kvServer{b: b}, &leaseServer{b: b}, &textServer{b: b}
+	ctx := t.Context()
+	keys := &kvServer{b: b}
+	leases := &leaseServer{b: b}
+	text := &textServer{b: b}
 	const lease = verbs.DrawnBit
 	k, all := []byte("k"), &replkvv1.Range{Open: true}
 	want("Grant write 0")(leases.Grant(ctx, &replkvv1.GrantRequest{TtlMs: 60_000}))

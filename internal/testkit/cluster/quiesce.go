@@ -39,7 +39,9 @@ func (c *Cluster) idle() (index uint64, busy string) {
 	if !ok {
 		return 0, "there is no leader"
 	}
-	up, lead, in := c.Up(), c.DB(leader).Status(), hook.Inspect(c.DB(leader))
+	up := c.Up()
+	lead := c.DB(leader).Status()
+	in := hook.Inspect(c.DB(leader))
 	complete := true // a new cluster raises its format only while all members answer
 	for _, m := range lead.Members {
 		complete = complete && slices.ContainsFunc(up, func(i int) bool { return c.Members[i].ID == m.ID })

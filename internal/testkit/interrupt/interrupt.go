@@ -124,7 +124,9 @@ type Steps struct {
 func (s *Steps) arm(step int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.armed, s.hit, s.left = true, false, step
+	s.armed = true
+	s.hit = false
+	s.left = step
 }
 
 func (s *Steps) disarm() (hit bool) {
@@ -147,7 +149,9 @@ func (s *Steps) Take(name string) error {
 	if s.left--; !s.armed || s.left >= 0 {
 		return nil
 	}
-	s.armed, s.hit, s.interrupted = false, true, name
+	s.armed = false
+	s.hit = true
+	s.interrupted = name
 	return ErrStep
 }
 

@@ -152,7 +152,9 @@ func addConcurrently(t *testing.T, s kv.KV) {
 func addLeases(t *testing.T, s Leased) {
 	a, b := grant(t, s, forever), grant(t, s, forever)
 	for i, through := range []kv.KV{s, plain{s}} {
-		leased, timed, lasting := fmt.Sprint("leased", i), fmt.Sprint("timed", i), fmt.Sprint("lasting", i)
+		leased := fmt.Sprint("leased", i)
+		timed := fmt.Sprint("timed", i)
+		lasting := fmt.Sprint("lasting", i)
 		wantSum(t, through, lasting, 1, 1)
 		wantSum(t, through, leased, 1, 1, kv.WithLease(a))
 		own := wantSum(t, through, timed, 1, 1, kv.TTL(forever)).Lease

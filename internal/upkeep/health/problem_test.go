@@ -17,7 +17,11 @@ func TestProblems(t *testing.T) {
 		{func(*Leading) {}, Problem{}},
 		{func(l *Leading) { l.SlowCommits = true }, Problem{ProblemOther, "", "writes are slow to commit"}},
 		{func(l *Leading) { l.Members[1].Full = true }, Problem{ProblemNoRoom, "b", full}},
-		{func(l *Leading) { l.Members[2].Full, l.Members[1].Full, l.Members[2].Voter = true, true, false }, Problem{ProblemFewStore, "b", "too few voters store entries, 1 of 2: " + full}},
+		{func(l *Leading) {
+			l.Members[2].Full = true
+			l.Members[1].Full = true
+			l.Members[2].Voter = false
+		}, Problem{ProblemFewStore, "b", "too few voters store entries, 1 of 2: " + full}},
 		{func(l *Leading) { l.Wanted = 5 }, Problem{ProblemFewVoters, "", "too few members vote: 3 of 5"}},
 		{func(l *Leading) { l.CrowdedZone = "z" }, Problem{ProblemOneZone, "", `one zone holds a majority of the votes: "z"`}},
 	} {

@@ -38,7 +38,10 @@ func (s *Survey) lose(id string, err error) *replkvv1.PeerState {
 
 func (s *Survey) judge(id string, f *Facts) {
 	v, res := Judge(f), s.Answers[id]
-	res.Health, res.HealthCause, res.HealthReason, res.HealthAdvice = string(v.State), string(v.Cause), v.Reason, v.Advice
+	res.Health = string(v.State)
+	res.HealthCause = string(v.Cause)
+	res.HealthReason = v.Reason
+	res.HealthAdvice = v.Advice
 }
 
 // TestReport covers the causes. The command's tests cover the rest, together with its output.
@@ -83,16 +86,24 @@ func TestReport(t *testing.T) {
 			ClusterNoQuorum, "cannot connect", "secret with --secret-file", true},
 		"inodes": {func(s *Survey) {
 			a := s.Answers["a"]
-			a.Health, a.HealthCause, a.Disk, a.DiskLacks = "degraded", "quota", "full", "inodes"
+			a.Health = "degraded"
+			a.HealthCause = "quota"
+			a.Disk = "full"
+			a.DiskLacks = "inodes"
 		}, ClusterDegraded, "the disk of a is full (out of inodes)", "free inodes", true},
 		"the leader cannot apply": {func(s *Survey) {
 			f := well()
-			f.Grade, f.GradeCause, s.Answers["a"].Ready = condition.Unusable, errWhy, false
+			f.Grade = condition.Unusable
+			f.GradeCause = errWhy
+			s.Answers["a"].Ready = false
 			s.judge("a", f)
 		}, ClusterNoQuorum, "member a cannot use its state", "repaired itself", true},
 		"a voter refuses entries": {func(s *Survey) {
 			f := well()
-			f.ID, f.Grade, f.GradeCause, f.Shortage = "b", condition.Unusable, errWhy, Shortage{Lacks: "bytes", Refuses: true, Dir: "/d"}
+			f.ID = "b"
+			f.Grade = condition.Unusable
+			f.GradeCause = errWhy
+			f.Shortage = Shortage{Lacks: "bytes", Refuses: true, Dir: "/d"}
 			s.judge("b", f)
 			s.lose("c", errRefused)
 		}, ClusterDegraded, "2 of 3 voters answer, but only 1 can store entries", "start c again", false},

@@ -46,7 +46,9 @@ func (*mirrors) Generation() uint64                               { return 0 }
 
 // TestRepairTrustsOnlyComparedPeers checks that a peer whose items were not compared is no source for a damaged member.
 func TestRepairTrustsOnlyComparedPeers(t *testing.T) {
-	fs, logger, p := disk.NewMem(), slog.New(slog.DiscardHandler), &mirrors{}
+	fs := disk.NewMem()
+	logger := slog.New(slog.DiscardHandler)
+	p := &mirrors{}
 	dir, err := datadir.Open(datadir.Config{FS: fs, Dir: "data", ID: "self", Addr: "a:1", First: p.Members(), Logger: logger,
 		LogStore: func(dir string) (raftlog.Store, error) {
 			return raftlog.Open(dir, raftlog.Options{FS: fs, Logger: logger})
