@@ -18,21 +18,21 @@ var ofLeases = []mutant{
 	},
 	{
 		name: "a new leader halves the remaining time of a lease",
-		file: "internal/member/lease/idle.go",
+		file: "internal/member/lease/memory_idle.go",
 		old:  "l.takeover.clock.Left(x.Remaining, x.Since)",
 		new:  "l.takeover.clock.Left(x.Remaining, x.Since) / 2",
 		by:   trial{profile: "crashes", why: `is gone .* before its time`},
 	},
 	{
 		name: "a leader hands over without logging the remaining times",
-		file: "internal/member/lease/record.go",
+		file: "internal/member/lease/memory_record.go",
 		old:  "l.table.Len() == 0 {",
 		new:  "l.table.Len() >= 0 {",
 		by:   trial{why: `still exists .* after its time`},
 	},
 	{
 		name: "a new leader does not deduct the running time",
-		file: "internal/member/lease/lessor.go",
+		file: "internal/member/lease/memory_lessor.go",
 		old:  "l.takeOverLocked(l.began, running)",
 		new:  "l.takeOverLocked(l.began, clock.State{})",
 		by:   trial{why: `still exists .* after its time`},
@@ -46,7 +46,7 @@ var ofLeases = []mutant{
 	},
 	{
 		name: "a keep-alive is acknowledged before it has been logged",
-		file: "internal/member/lease/lessor.go",
+		file: "internal/member/lease/memory_lessor.go",
 		old:  "if e.logged == e.TTL {",
 		new:  "if e.logged > 0 {",
 		by:   trial{pkg: "internal/member/lease", run: "^TestRecordsRemainingTimes$|^TestKeepAliveWhileRecording$|^TestFailedRound$|^TestResetThenTold$", why: `answered`},
@@ -88,7 +88,7 @@ var ofLeases = []mutant{
 	},
 	{
 		name: "the conversion to a lease on disk restarts its TTL",
-		file: "internal/member/lease/format4.go",
+		file: "internal/member/lease/memory_format4.go",
 		old:  "Remaining: min(e.TTL, e.deadline.Sub(now))",
 		new:  "Remaining: e.TTL",
 		by:   trial{pkg: "tests/expiry", run: "^TestOneUpgrade$", why: `is due .* after its time`},

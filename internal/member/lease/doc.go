@@ -10,5 +10,5 @@
 // remaining time, which either runs or is paused. A new leader gives a paused lease all of that time,
 // and deducts the store's running time (see package clock) from one that runs. A keep-alive succeeds
 // only while the log has the lease paused at its full TTL, so it needs an entry only to get there.
-// record.go decides when the time starts to run again.
+// memory_record.go decides when the time starts to run again.
 package lease

@@ -10,7 +10,7 @@ import (
 // queue has the timers of one kind of lease.
 type queue struct {
 	timers timers     // entries with a running timer
-	idle   idleTimers // see idle.go
+	idle   idleTimers // see memory_idle.go
 	resets []*entry   // leases that were kept alive, but whose reset to the full TTL has yet to be proposed
 }
 

@@ -75,13 +75,13 @@ type Lessor struct {
 
 	// A lease from Grant may hold a lock, so it never waits behind the leases of keys with a TTL.
 	granted, own queue
-	takeover     takeover // see idle.go
+	takeover     takeover // see memory_idle.go
 
-	// See format4.go.
+	// See memory_format4.go.
 	conversion conversion
 	sealed     bool
 
-	// See record.go.
+	// See memory_record.go.
 	clocked   bool      // the log has a running time
 	running   int       // number of entries and idle timers whose time runs in the log
 	stamped   time.Time // when the latest round was proposed
