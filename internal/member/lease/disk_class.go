@@ -18,7 +18,7 @@ type class struct {
 	// inserted is the first position that apply has written since the latest round began. That round may not have seen it.
 	inserted leasetable.Deadline
 
-	rests     uint64 // no round begins before then
+	notBefore uint64 // no round begins before then
 	lacksRoom bool   // the latest round could delete nothing, because the disk is full
 	behind    bool   // the latest round was full
 	excess    uint64 // by how much work the writers have outrun the rounds since the class fell behind
@@ -90,7 +90,7 @@ func (c *class) grace(now uint64) stall {
 // dueAt returns when the class may need a round.
 func (c *class) dueAt(now uint64) uint64 {
 	s := c.grace(now)
-	return max(c.rests, c.head.At, min(c.head.At+s.length, s.until))
+	return max(c.notBefore, c.head.At, min(c.head.At+s.length, s.until))
 }
 
 // limit returns how much work the next round may have. All calls wait for a round, so it stays small,

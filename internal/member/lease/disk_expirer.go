@@ -46,8 +46,8 @@ type diskTerm struct {
 	hurries bool          // overdue is open
 	turn    leasetable.Class
 	classes [leasetable.Classes]class
-	holds   []*hold // the oldest first
-	held    bool    // a class waits for one of them
+	blocks  []*expiryBlock // the oldest first
+	blocked bool           // a class waits for one of the blocks
 }
 
 // begin is like Lessor.Begin.
@@ -198,7 +198,7 @@ func (x *expirer) run(ctx context.Context) {
 	}
 }
 
-// diskRound is the turn of one class, which takes at most one entry.
+// diskRound expires due leases of similar TTL (one class), in at most one raft entry.
 type diskRound struct {
 	term  *diskTerm
 	class *class // nil if the round only logs the running time
@@ -229,15 +229,15 @@ func (x *expirer) next() (_ *diskRound, idle time.Duration) {
 	}
 	t.endOverdue()
 	first := uint64(never)
-	oldest := t.oldestHold(now)
-	t.held = false
+	oldest := t.oldestExpiryBlock(now)
+	t.blocked = false
 	for range leasetable.Classes {
 		t.turn = (t.turn + 1) % leasetable.Classes
 		c := &t.classes[t.turn]
 		at := c.dueAt(now)
 		if at <= now && c.head.At > oldest.since {
 			at = oldest.until
-			t.held = true
+			t.blocked = true
 		}
 		if at <= now {
 			return c.startRound(t, min(now-c.grace(now).length, oldest.since)), 0
@@ -276,7 +276,7 @@ func (t *diskTerm) endOverdue() {
 func (x *expirer) serve(ctx context.Context, r *diskRound) {
 	err := x.disk.deadlines(ctx, r.from, func(l leasetable.Listing) bool { return r.take(l, x) })
 	if err != nil {
-		x.rest(r, roomPause)
+		x.postponeClass(r, roomPause)
 		return
 	}
 	x.mu.Lock()
@@ -284,16 +284,16 @@ func (x *expirer) serve(ctx context.Context, r *diskRound) {
 	x.mu.Unlock()
 	if len(r.due) == 0 {
 		if r.refused > 0 || r.spared {
-			x.rest(r, roomPause)
+			x.postponeClass(r, roomPause)
 		}
 		return
 	}
 	slices.SortFunc(r.due, func(a, b leasetable.Deadline) int { return cmp.Compare(a.ID, b.ID) }) // as their rows lie
 	switch ended := x.disk.expire(ctx, r.term.number, r.due); {
 	case !ended:
-		x.rest(r, retryPause)
+		x.postponeClass(r, retryPause)
 	case !r.full:
-		x.rest(r, revokePause) // so that more leases share an entry
+		x.postponeClass(r, revokePause) // so that more leases share an entry
 	}
 }
 
@@ -320,12 +320,12 @@ func (r *diskRound) take(l leasetable.Listing, x *expirer) bool {
 	return true
 }
 
-// rest puts off the next round of a class.
-func (x *expirer) rest(r *diskRound, pause time.Duration) {
+// postponeClass puts off the next round of a class.
+func (x *expirer) postponeClass(r *diskRound, pause time.Duration) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	now, _ := x.disk.runningTime(r.term.number)
-	r.class.rests = now + uint64(pause.Milliseconds())
+	r.class.notBefore = now + uint64(pause.Milliseconds())
 }
 
 // longestWait keeps the time until a distant deadline from overflowing.

@@ -149,7 +149,7 @@ const scarcePause, scarcePausePerLease = 10 * time.Millisecond, 100 * time.Micro
 
 // extend logs keep-alives in one entry. They need no session, because a repeated one only makes a lease longer.
 func (l *Leases) extend(ctx context.Context, ids []kv.LeaseID) (map[kv.LeaseID]State, error) {
-	release := l.expirer.hold()
+	release := l.expirer.blockExpiry()
 	if l.cfg.Room.Scarce() {
 		if err := wait.Pause(ctx, nil, scarcePause+time.Duration(len(ids))*scarcePausePerLease); err != nil {
 			release()
@@ -163,7 +163,7 @@ func (l *Leases) extend(ctx context.Context, ids []kv.LeaseID) (map[kv.LeaseID]S
 	var results []command.OpResult
 	var err error
 	done := make(chan struct{})
-	go func() { // callers that give up during a stall try again, so the hold must last as long as the stall
+	go func() { // callers that give up during a stall try again, so the block must last as long as the stall
 		defer close(done)
 		defer release()
 		results, err = l.commit(l.cfg.Ctx, raw)

@@ -13,9 +13,9 @@ import (
 // conversion moves those leases to the disk. From format 5 on, a Renew does that. The table says which are left, so a new leader
 // goes on by itself.
 type conversion struct {
-	allowed bool // by the format
-	cursor  leasetable.Cursor
-	rests   time.Time // no walk begins before then
+	allowed   bool // by the format
+	cursor    leasetable.Cursor
+	notBefore time.Time // no walk begins before then
 }
 
 // StartConversion tells the lessor that the log has format 5.
@@ -32,7 +32,7 @@ func (l *Lessor) takeConversionsLocked(r *round, now time.Time) (idle time.Durat
 	switch {
 	case !c.allowed || l.term == 0 || l.table.Len() == l.table.GrantedLeases():
 		return -1
-	case l.room != nil && l.room.Scarce(), c.cursor.Done() && now.Before(c.rests):
+	case l.room != nil && l.room.Scarce(), c.cursor.Done() && now.Before(c.notBefore):
 		return roomPause
 	case c.cursor.Done():
 		c.cursor = l.table.Start()
@@ -47,7 +47,7 @@ func (l *Lessor) takeConversionsLocked(r *round, now time.Time) (idle time.Durat
 			r.add(e, Decision{Remaining: min(e.TTL, e.deadline.Sub(now))}, 1)
 		}
 	}
-	c.rests = now.Add(roomPause)
+	c.notBefore = now.Add(roomPause)
 	return 0
 }
 
