@@ -143,7 +143,7 @@ func TestNewLeaseAvoidsOneOnDisk(t *testing.T) {
 	l := newTimedLog(t, Options{}, command.Format5)
 	for _, key := range []string{"first", "second"} {
 		a := applier{st: l.s.State(), writer: testSession}
-		taken := a.ownLeaseID(uint64(a.st.Revision)+1, 0)
+		taken := a.ttlLeaseID(uint64(a.st.Revision)+1, 0)
 		l.want(command.OK, 1, &command.Op{Kind: command.Recreate, Lease: taken, TTL: 5000})
 		l.want(command.OK, 1, ttlOp(key, 1000))
 		if got := l.leaseOf(key); uint64(got.ID) == taken {

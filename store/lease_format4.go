@@ -4,15 +4,15 @@ import "github.com/replkv/replkv/internal/codec/command"
 
 // This file has the limits of formats 1 to 4, which keep the leases of keys with a TTL in memory.
 
-// ownLeasesInMemory reports whether the state has one of those formats.
-func (a *applier) ownLeasesInMemory() bool { return a.st.Format() < command.Format5 }
+// ttlLeasesInMemory reports whether the state has one of those formats.
+func (a *applier) ttlLeasesInMemory() bool { return a.st.Format() < command.Format5 }
 
 // roomInMemory reports whether keys with a TTL may create more leases.
 func (a *applier) roomInMemory(more int) bool { return a.leases.inMemory+more <= a.limits.leases }
 
-// roomBesideOwnLeases reports whether Grant may create a lease. Format 4 allows it more than keys with a TTL, so that those
+// roomBesideTTLLeases reports whether Grant may create a lease. Format 4 allows it more than keys with a TTL, so that those
 // cannot keep sessions and locks from starting.
-func (a *applier) roomBesideOwnLeases() bool {
+func (a *applier) roomBesideTTLLeases() bool {
 	if a.st.Format() < command.Format4 {
 		return a.roomInMemory(1)
 	}

@@ -16,7 +16,7 @@ import (
 
 // freeLeaseID returns the ID of a new lease for the change that rev and sub identify.
 func (a *applier) freeLeaseID(rev, sub uint64) (uint64, error) {
-	id := a.ownLeaseID(rev, sub)
+	id := a.ttlLeaseID(rev, sub)
 	if a.st.diskLeases > 0 {
 		if err := a.leases.drawn.cover(a.db, kv.LeaseID(id)); err != nil {
 			return 0, err
@@ -32,11 +32,11 @@ func (a *applier) freeLeaseID(rev, sub uint64) (uint64, error) {
 	}
 }
 
-// ownLeaseID returns the first candidate for the ID of a key's own lease. From format 4 on, it depends on the writer's session, which no
+// ttlLeaseID returns the first candidate for the ID of a key's own lease. From format 4 on, it depends on the writer's session, which no
 // other caller knows. Otherwise a caller could have a Revoke of that ID authorized while the lease has no key yet. The high bits
 // follow the revision, so that the rows of new leases lie together. The keys of one transaction get consecutive IDs, because
 // their leases do not exist yet.
-func (a *applier) ownLeaseID(rev, sub uint64) uint64 {
+func (a *applier) ttlLeaseID(rev, sub uint64) uint64 {
 	if a.st.Format() < command.Format4 || a.writer == command.NoSession {
 		return (rev<<20 + sub) & command.MaxLeaseID
 	}
@@ -49,7 +49,7 @@ func (a *applier) ownLeaseID(rev, sub uint64) uint64 {
 }
 
 // drawnIDs saves the read that shows a new ID to be free. It is a filter of the committed leases on disk in the range from which
-// ownLeaseID draws at present. It never affects a result.
+// ttlLeaseID draws at present. It never affects a result.
 type drawnIDs struct {
 	from, to uint64
 	seen     [1 << 10]uint64 // a bit for each value of 16 random bits of an ID

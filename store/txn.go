@@ -205,7 +205,7 @@ func (t *txnRun) hold(key []byte, lease, held, ttl uint64) error {
 	}
 	if ttl != 0 {
 		t.leases++
-		if t.a.ownLeasesInMemory() && !t.a.roomInMemory(t.leases) {
+		if t.a.ttlLeasesInMemory() && !t.a.roomInMemory(t.leases) {
 			return errLeasesFull
 		}
 		return nil
