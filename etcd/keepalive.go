@@ -17,8 +17,8 @@ import (
 
 type keepAliveStream = grpc.BidiStreamingServer[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse]
 
-// maxLoggedKeepAlives limits the keep-alives of one stream that wait for a commit.
-const maxLoggedKeepAlives = 1024
+// maxReplicatedKeepAlives limits the keep-alives of one stream that wait for a commit.
+const maxReplicatedKeepAlives = 1024
 
 // renewal is the outcome of a keep-alive.
 type renewal struct {
@@ -44,7 +44,7 @@ func (s *leaseServer) LeaseKeepAlive(stream keepAliveStream) error {
 	committed := make(chan renewal)
 	for waiting := 0; requests != nil || waiting > 0; {
 		admitted := requests
-		if waiting == maxLoggedKeepAlives {
+		if waiting == maxReplicatedKeepAlives {
 			admitted = nil
 		}
 		var err error
@@ -61,11 +61,11 @@ func (s *leaseServer) LeaseKeepAlive(stream keepAliveStream) error {
 				requests = nil
 				continue
 			}
-			var logged bool
-			logged, err = s.admitKeepAlive(ctx, r)
+			var replicated bool
+			replicated, err = s.admitKeepAlive(ctx, r)
 			switch {
 			case err != nil:
-			case logged:
+			case replicated:
 				waiting++
 				background.Go(func() { deliver(ctx, committed, s.keepAlive(ctx, r.id)) })
 			default:
@@ -108,7 +108,7 @@ func deliver[T any](ctx context.Context, to chan<- T, value T) {
 }
 
 // admitKeepAlive checks the caller's rights, and reports whether the keep-alive needs a commit.
-func (s *leaseServer) admitKeepAlive(ctx context.Context, r keepAliveRequest) (logged bool, err error) {
+func (s *leaseServer) admitKeepAlive(ctx context.Context, r keepAliveRequest) (replicated bool, err error) {
 	if r.err != nil {
 		return false, r.err
 	}
