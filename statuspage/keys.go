@@ -174,7 +174,7 @@ func preview(value []byte) string {
 	if runes := []rune(text); len(runes) > most {
 		text = string(runes[:most]) + "..."
 	}
-	return reveal(text)
+	return escapeInvisible(text)
 }
 
 func onOneLine(r rune) rune {
@@ -198,7 +198,7 @@ func (p *keysPage) JSON(value []byte) string {
 	if p.AsHex(value) {
 		return ""
 	}
-	return reveal(indentJSON(value))
+	return escapeInvisible(indentJSON(value))
 }
 
 // Value returns the beginning of a value as shown on the page.
@@ -210,7 +210,7 @@ func (p *keysPage) Value(value []byte) string {
 	if sealed.Is(value) {
 		return sealed.Describe(value)
 	}
-	return reveal(strings.ToValidUTF8(string(shown), "")) // the last character may have been cut off
+	return escapeInvisible(strings.ToValidUTF8(string(shown), "")) // the last character may have been cut off
 }
 
 // Rest returns how many bytes Value leaves out.

@@ -16,8 +16,8 @@ func isText(value []byte) bool {
 
 func isLayout(r rune) bool { return r == '\n' || r == '\r' || r == '\t' }
 
-// reveal escapes the characters that a reader cannot see, or that reorder the text. It uses JSON's escapes, so JSON keeps its meaning.
-func reveal(text string) string {
+// escapeInvisible escapes the characters that a reader cannot see, or that reorder the text. It uses JSON's escapes, so JSON keeps its meaning.
+func escapeInvisible(text string) string {
 	var out strings.Builder
 	var previous rune
 	for text != "" {
