@@ -22,7 +22,7 @@ func (t IndexedTable[T]) isSweepFlag(key string) bool {
 	return ok && strings.IndexByte(rest, '/') == len(rest)-1
 }
 
-// sweepProgress lets one lookup continue the sweep of another. It never becomes false.
+// sweepProgress lets one lookup continue the sweep of another. An older position only repeats work.
 type sweepProgress struct {
 	Flag  Revision `json:"flag"`  // of the flag when the sweep began
 	After []byte   `json:"after"` // the last row that it has passed, without the index's prefix

@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// These are the values of a progress key. Applications' own copies of the function write them, too.
+// These are the values of a progress key. Never change them: applications that have copied the
+// earlier Migrate recipe store them too.
 const (
 	migratedAll  = "done"
 	migratedUpTo = "after " // + the key of a record, without Prefix
