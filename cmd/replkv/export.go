@@ -6,35 +6,13 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"math"
-	"strconv"
-	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/replkv/replkv/cmd/replkv/internal/records"
 	"github.com/replkv/replkv/internal/base/audit"
-	"github.com/replkv/replkv/internal/base/leasemove"
 	"github.com/replkv/replkv/kv"
 )
-
-// exported is a line of export.
-type exported struct {
-	itemReport
-	TTL int64 `json:"ttl,omitempty"` // seconds that are left
-	// LeaseText repeats the lease, because many tools round large JSON numbers. Cluster is the one that has granted it.
-	LeaseText string `json:"leaseText,omitempty"`
-	Cluster   string `json:"cluster,omitempty"`
-	// LeaseKind is one of leaseKinds. WholeTTL is what a keep-alive gives, in milliseconds.
-	LeaseKind string `json:"leaseKind,omitempty"`
-	WholeTTL  int64  `json:"wholeTtlMs,omitempty"`
-}
-
-var leaseKinds = []string{leasemove.Unknown: "", leasemove.Granted: "grant", leasemove.Own: "ttl"}
-
-// roundedTTL rounds the rest of a lease up to what can be granted.
-func roundedTTL(left time.Duration) time.Duration {
-	return max(kv.MinLeaseTTL, (left + time.Second - 1).Truncate(time.Second))
-}
 
 func (a *app) exportCommand() *cobra.Command {
 	var revision int64
@@ -57,21 +35,17 @@ Keys with a lease also have "ttl", the seconds that are left, "wholeTtlMs", "lea
 				opts = append(opts, kv.Local())
 			}
 			leases := db.leases(ctx, prefix, opts...)
-			defer leases.close()
-			for item, err := range withLeases(ctx, db.Scan(audit.AsExport(ctx), kv.Prefix(prefix), opts...), leases) {
+			defer leases.Close()
+			for item, err := range records.WithLeases(ctx, db.Scan(audit.AsExport(ctx), kv.Prefix(prefix), opts...), leases) {
 				if *local && item.Lease != 0 && errors.Is(err, kv.ErrNoLeader) {
 					err = fmt.Errorf("only a leader knows the remaining time of keys with a lease; without one, stop this member and use recover: %w", err)
 				}
 				if err != nil {
 					return errors.Join(fmt.Errorf("the export is incomplete after %d keys: %w", n, err), buffered.Flush())
 				}
-				row := exported{itemReport: itemJSON(withValue(item.Item))}
-				if item.info.TTL > 0 {
-					row.TTL = int64(roundedTTL(item.info.Remaining) / time.Second)
-					row.LeaseText = strconv.FormatInt(int64(item.Lease), 10)
-					row.Cluster = origin
-					row.LeaseKind = leaseKinds[item.info.Kind]
-					row.WholeTTL = item.info.TTL.Milliseconds()
+				row := records.Line{ItemJSON: itemJSON(withValue(item.Item))}
+				if item.Info.TTL > 0 {
+					row.SetLease(item.Info, origin)
 				} else if item.Lease != 0 {
 					expired++
 					continue
@@ -106,19 +80,10 @@ func (c *cluster) origin(ctx context.Context) string {
 	return hex.EncodeToString(s.GetCluster())
 }
 
-// listedPerLookup is about how many leases can be listed in the time that it takes to look up one.
-const listedPerLookup = 16
-
-// leases returns the finder for the keys with a prefix. To list all leases is the fastest way, and leaves them the least
-// time to end during the export. But a prefix may have only a few of them.
-func (c *cluster) leases(ctx context.Context, prefix string, opts ...kv.ScanOption) leaseFinder {
-	r := &remoteLeases{db: c.Client}
+// leases returns the finder for the keys with a prefix.
+func (c *cluster) leases(ctx context.Context, prefix string, opts ...kv.ScanOption) records.LeaseFinder {
 	if c.rights() != nil { // a credential may not list all leases
-		r.singles = math.MaxInt64
-	} else if prefix != "" {
-		s, _ := c.Status(ctx) // without it, all leases are listed
-		r.singles = s.GetLeases() / listedPerLookup
-		r.ahead = c.Scan(ctx, kv.Prefix(prefix), append([]kv.ScanOption{kv.KeysOnly()}, opts...)...)
+		return records.LeasesByLookup(c.Client)
 	}
-	return r
+	return records.LeasesOfPrefix(ctx, c.Client, prefix, opts...)
 }

@@ -8,6 +8,8 @@ import (
 	"testing/iotest"
 
 	"golang.org/x/text/encoding/unicode"
+
+	"github.com/replkv/replkv/cmd/replkv/internal/records"
 )
 
 const (
@@ -19,46 +21,46 @@ const (
 
 func TestForeignFormats(t *testing.T) {
 	for _, c := range []struct {
-		format            importFormat
+		format            records.Format
 		text, want, notes string // notes include the error
 	}{
-		{formatConsul, consulExport, "a/= a/é=hi ", ""},
-		{formatConsul, "[]\n" + `{"key":"a","value":"aGk="}`, "a=hi ", ""},
-		{formatConsul, `[{"LockIndex":0,"Key":"a","Flags":0,"Value":null}]`, "a= ", ""},
-		{formatConsul, `[{"key":"a","flags":18446744073709551615,"value":""}]`, "a= ", `flags of the key "a"`},
-		{formatConsul, `[{"key":"a","value":"","ttl":5}]`, "a= ", `ignoring the field "ttl"`},
-		{formatConsul, `[{"key":"a","value":""},{"key":"a","value":"","namespace":"n"}]`, "a= ", "entry 2: key a is from another namespace"},
-		{formatConsul, `[{"key":"a","value":"hi!"}]`, "", "entry 1: key a: its value is not base64"},
-		{formatConsul, `[{"key":"a","value":1234}]`, "", "not a JSON string"},
-		{formatConsul, `[{"key":"a"},{"key":"b/","flags":0}]`, "a= b/= ", ""},
-		{formatConsul, `[{"key":"a","vaule":"aGk="}]`, "", `no value, but the unknown field "vaule"`},
-		{formatConsul, `[{"key":"a","value":"aGk=","Value":""}]{"key":"b","value":"aGk=","Value":""}`, "a=hi b= ", ""},
-		{formatConsul, "[" + consulExport + ",[]," + consulExport + "]", "a/= a/é=hi a/= a/é=hi ", ""},
-		{formatConsul, "[" + consulExport, "a/= a/é=hi ", "entry 3: the input ends too early"},
-		{formatConsul, "[" + consulExport + consulExport + "]", "a/= a/é=hi ", "entry 3: it is not JSON"},
-		{formatConsul, consulExport + "]", "a/= a/é=hi ", "entry 3: it is not JSON"},
-		{formatConsul, "[" + etcdExport + "]", "", "give --format etcd"},
-		{formatEtcd, "[" + etcdExport + "," + etcdHeader + "}," + etcdExport + "]", "b=\x00\xff \xff= b=\x00\xff \xff= ", ""},
-		{formatEtcd, `[{"kvs":[{"key":"YQ==","value":"aGk="}],"more":true}]`, "a=hi ", "--limit"},
-		{formatEtcd, "[" + consulExport + "]", "", "give --format consul"},
-		{formatConsul, `["a"]`, "", "not a JSON object"},
-		{formatConsul, `{"key":"a","value":"text","revision":2}`, "", "give --format replkv"},
-		{formatConsul, etcdExport, "", "give --format etcd"},
-		{formatEtcd, etcdExport + etcdHeader + "}", "b=\x00\xff \xff= ", ""},
-		{formatEtcd, `{"kvs":[{"key":"YQ==","value":"aGk=","lease":7587869470816745477}]}`, "a=hi ", "will not expire"},
-		{formatEtcd, `{"kvs":[{"key":"YQ==","value":"aGk="}],"more":true}`, "a=hi ", "--limit"},
-		{formatEtcd, `{"kvs":[{"key":"YQ=="}]}`, "a= ", "--keys-only"},
-		{formatEtcd, etcdHeader + `,"count":2}`, "", "--count-only"},
-		{formatEtcd, etcdHeader + `,"members":[]}`, "", "no key"},
-		{formatEtcd, "key\nvalue\n", "", "-w json"},
-		{formatEtcd, consulExport, "", "give --format consul"},
+		{records.FormatConsul, consulExport, "a/= a/é=hi ", ""},
+		{records.FormatConsul, "[]\n" + `{"key":"a","value":"aGk="}`, "a=hi ", ""},
+		{records.FormatConsul, `[{"LockIndex":0,"Key":"a","Flags":0,"Value":null}]`, "a= ", ""},
+		{records.FormatConsul, `[{"key":"a","flags":18446744073709551615,"value":""}]`, "a= ", `flags of the key "a"`},
+		{records.FormatConsul, `[{"key":"a","value":"","ttl":5}]`, "a= ", `ignoring the field "ttl"`},
+		{records.FormatConsul, `[{"key":"a","value":""},{"key":"a","value":"","namespace":"n"}]`, "a= ", "entry 2: key a is from another namespace"},
+		{records.FormatConsul, `[{"key":"a","value":"hi!"}]`, "", "entry 1: key a: its value is not base64"},
+		{records.FormatConsul, `[{"key":"a","value":1234}]`, "", "not a JSON string"},
+		{records.FormatConsul, `[{"key":"a"},{"key":"b/","flags":0}]`, "a= b/= ", ""},
+		{records.FormatConsul, `[{"key":"a","vaule":"aGk="}]`, "", `no value, but the unknown field "vaule"`},
+		{records.FormatConsul, `[{"key":"a","value":"aGk=","Value":""}]{"key":"b","value":"aGk=","Value":""}`, "a=hi b= ", ""},
+		{records.FormatConsul, "[" + consulExport + ",[]," + consulExport + "]", "a/= a/é=hi a/= a/é=hi ", ""},
+		{records.FormatConsul, "[" + consulExport, "a/= a/é=hi ", "entry 3: the input ends too early"},
+		{records.FormatConsul, "[" + consulExport + consulExport + "]", "a/= a/é=hi ", "entry 3: it is not JSON"},
+		{records.FormatConsul, consulExport + "]", "a/= a/é=hi ", "entry 3: it is not JSON"},
+		{records.FormatConsul, "[" + etcdExport + "]", "", "give --format etcd"},
+		{records.FormatEtcd, "[" + etcdExport + "," + etcdHeader + "}," + etcdExport + "]", "b=\x00\xff \xff= b=\x00\xff \xff= ", ""},
+		{records.FormatEtcd, `[{"kvs":[{"key":"YQ==","value":"aGk="}],"more":true}]`, "a=hi ", "--limit"},
+		{records.FormatEtcd, "[" + consulExport + "]", "", "give --format consul"},
+		{records.FormatConsul, `["a"]`, "", "not a JSON object"},
+		{records.FormatConsul, `{"key":"a","value":"text","revision":2}`, "", "give --format replkv"},
+		{records.FormatConsul, etcdExport, "", "give --format etcd"},
+		{records.FormatEtcd, etcdExport + etcdHeader + "}", "b=\x00\xff \xff= ", ""},
+		{records.FormatEtcd, `{"kvs":[{"key":"YQ==","value":"aGk=","lease":7587869470816745477}]}`, "a=hi ", "will not expire"},
+		{records.FormatEtcd, `{"kvs":[{"key":"YQ==","value":"aGk="}],"more":true}`, "a=hi ", "--limit"},
+		{records.FormatEtcd, `{"kvs":[{"key":"YQ=="}]}`, "a= ", "--keys-only"},
+		{records.FormatEtcd, etcdHeader + `,"count":2}`, "", "--count-only"},
+		{records.FormatEtcd, etcdHeader + `,"members":[]}`, "", "no key"},
+		{records.FormatEtcd, "key\nvalue\n", "", "-w json"},
+		{records.FormatEtcd, consulExport, "", "give --format consul"},
 	} {
 		wide, _ := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(c.text)
 		for _, text := range []string{c.text, wide, "\uFEFF" + strings.ReplaceAll(c.text, "\n", "\r\n")} {
 			var got, notes strings.Builder
-			for r, err := range readForeign(iotest.OneByteReader(strings.NewReader(text)), c.format, &notes) {
+			for r, err := range records.Read(iotest.OneByteReader(strings.NewReader(text)), c.format, &notes) {
 				if err == nil {
-					fmt.Fprintf(&got, "%s=%s ", r.key, r.value)
+					fmt.Fprintf(&got, "%s=%s ", r.Key, r.Value)
 					continue
 				}
 				notes.WriteString(err.Error())
@@ -74,10 +76,10 @@ func TestForeignFormats(t *testing.T) {
 }
 
 func TestForeignExportIsCutOff(t *testing.T) {
-	for format, text := range map[importFormat]string{formatConsul: consulExport, formatEtcd: etcdExport} {
+	for format, text := range map[records.Format]string{records.FormatConsul: consulExport, records.FormatEtcd: etcdExport} {
 		for n := range len(text) - 1 {
 			var last error
-			for _, err := range readForeign(strings.NewReader(text[:n]), format, io.Discard) {
+			for _, err := range records.Read(strings.NewReader(text[:n]), format, io.Discard) {
 				last = err
 			}
 			if last == nil {

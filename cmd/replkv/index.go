@@ -67,11 +67,3 @@ func (a *app) dropIndex(ctx context.Context, db *cluster, args []string) error {
 	}
 	return fmt.Errorf("table %s has no index %s: %w", line(table), line(name), kv.ErrNotFound)
 }
-
-// warnOfIndexes names the tables whose indexes a command has bypassed. It says nothing if it may not read their lists.
-func (a *app) warnOfIndexes(ctx context.Context, db kv.KV, touched *inventory.Touches) {
-	tables, _ := touched.Tables(ctx, db)
-	for _, table := range tables {
-		fmt.Fprintf(a.err, "warning: table %s has indexes, which this command does not maintain: call Rebuild in the application\n", line(table))
-	}
-}

@@ -15,22 +15,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/replkv/replkv/cmd/replkv/internal/records"
 	"github.com/replkv/replkv/internal/upkeep/inventory"
 	"github.com/replkv/replkv/kv"
 )
 
-// itemReport is the JSON form of an item. Keys and values that are not text are base64-encoded.
-type itemReport struct {
-	Event       string      `json:"event,omitempty"` // put or delete; only for watch
-	Key         string      `json:"key,omitempty"`
-	KeyBase64   string      `json:"keyBase64,omitempty"`
-	Value       *string     `json:"value,omitempty"`
-	ValueBase64 string      `json:"valueBase64,omitempty"`
-	Revision    kv.Revision `json:"revision"`
-	Version     int64       `json:"version,omitempty"`
-	Lease       kv.LeaseID  `json:"lease,omitempty"`
-	Group       bool        `json:"group,omitempty"` // only for ls --delimiter
-}
+// itemReport is the JSON form of an item, which all commands share with export and import.
+type itemReport = records.ItemJSON
 
 func itemJSON(i kv.Item) itemReport {
 	out := itemReport{Key: i.Key, Revision: i.ModRevision, Version: i.Version, Lease: i.Lease}
@@ -205,7 +196,7 @@ func (a *app) delCommand() *cobra.Command {
 				if touched.Add(args[0]); prefix {
 					touched.AddPrefix(args[0])
 				}
-				a.warnOfIndexes(ctx, db, &touched)
+				records.WarnOfIndexes(ctx, db, &touched, a.err)
 			}
 			if errors.Is(err, kv.ErrQuota) {
 				return noRoomToDelete{err}

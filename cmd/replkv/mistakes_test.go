@@ -2,16 +2,14 @@ package main
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
-	"testing/iotest"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/cmd/replkv/internal/records"
 	"github.com/replkv/replkv/encrypt"
 	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/internal/testkit/sweep"
@@ -79,19 +77,6 @@ func TestWordsForWrongSecretAndNumbers(t *testing.T) {
 	}
 }
 
-func TestImportAcceptsArrays(t *testing.T) {
-	const array = "\uFEFF\r\n[\r\n {\r\n  \"key\": \"a\", \"value\": \"],\", \"ttl\": 3600.0\r\n },\r\n" + `{"key":"b","value":"","ttl":"1h"}]`
-	for _, in := range []io.Reader{strings.NewReader(array), iotest.OneByteReader(strings.NewReader(array)), iotest.DataErrReader(strings.NewReader(array))} {
-		var got []string
-		for r, err := range readRecords(in, io.Discard) {
-			got = append(got, fmt.Sprintf("%d %s=%s %v %v", r.line, r.key, r.value, r.ttl, err))
-		}
-		if want := []string{"3 a=], 1h0m0s <nil>", "6 b= 1h0m0s <nil>"}; !slices.Equal(got, want) {
-			t.Errorf("got %q, want %q", got, want)
-		}
-	}
-}
-
 func TestZonesAndEncryptedValuesAreShown(t *testing.T) {
 	t.Parallel()
 	const mark = "qZ7vK1xW9pL3mB5t"
@@ -105,9 +90,9 @@ func TestZonesAndEncryptedValuesAreShown(t *testing.T) {
 	s.must(errors.Join(hidden, plain, db.Close()))
 	s.run(0, "ls --values --dir data", "hidden/k\t(encrypted, 75 bytes)")
 	for prefix, want := range map[string]bool{"hidden/": false, "plain/": true} {
-		for r, err := range readRecords(strings.NewReader(s.run(0, "export --dir data "+prefix, prefix)), io.Discard) {
-			if err != nil || strings.Contains(string(r.value), mark) != want {
-				t.Errorf("the export of %s: %q, %v", prefix, r.value, err)
+		for r, err := range records.Read(strings.NewReader(s.run(0, "export --dir data "+prefix, prefix)), records.FormatOwn, io.Discard) {
+			if err != nil || strings.Contains(string(r.Value), mark) != want {
+				t.Errorf("the export of %s: %q, %v", prefix, r.Value, err)
 			}
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/cmd/replkv/internal/records"
 	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/kv"
@@ -21,7 +22,7 @@ import (
 // readable is a *cluster or a stoppedStore.
 type readable interface {
 	kv.KV
-	leases(ctx context.Context, prefix string, opts ...kv.ScanOption) leaseFinder
+	leases(ctx context.Context, prefix string, opts ...kv.ScanOption) records.LeaseFinder
 	Backup(context.Context, io.Writer, ...kv.ReadOption) (int64, error)
 	origin(context.Context) string
 }
@@ -80,8 +81,8 @@ func openStopped(dir string) (*replkv.Reader, error) {
 // stoppedStore adds what export and backup need to a Reader.
 type stoppedStore struct{ *replkv.Reader }
 
-func (s stoppedStore) leases(context.Context, string, ...kv.ScanOption) leaseFinder {
-	return storedLeases{(*hidden.Of(s.Reader)).State}
+func (s stoppedStore) leases(context.Context, string, ...kv.ScanOption) records.LeaseFinder {
+	return records.LeasesOfState((*hidden.Of(s.Reader)).State)
 }
 
 func (s stoppedStore) Backup(ctx context.Context, w io.Writer, opts ...kv.ReadOption) (int64, error) {

@@ -1,8 +1,9 @@
-package main
+package records
 
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 	"testing/iotest"
@@ -29,11 +30,24 @@ func TestImportAcceptsIndentedObjects(t *testing.T) {
 					got.WriteString(err.Error())
 					break
 				}
-				fmt.Fprintf(&got, "%d %s=%s, ", r.line, r.key, r.value)
+				fmt.Fprintf(&got, "%d %s=%s, ", r.line, r.Key, r.Value)
 			}
 			if got.String() != want {
 				t.Errorf("records of %q = %q, want %q", text, &got, want)
 			}
+		}
+	}
+}
+
+func TestImportAcceptsArrays(t *testing.T) {
+	const array = "\uFEFF\r\n[\r\n {\r\n  \"key\": \"a\", \"value\": \"],\", \"ttl\": 3600.0\r\n },\r\n" + `{"key":"b","value":"","ttl":"1h"}]`
+	for _, in := range []io.Reader{strings.NewReader(array), iotest.OneByteReader(strings.NewReader(array)), iotest.DataErrReader(strings.NewReader(array))} {
+		var got []string
+		for r, err := range readRecords(in, io.Discard) {
+			got = append(got, fmt.Sprintf("%d %s=%s %v %v", r.line, r.Key, r.Value, r.ttl, err))
+		}
+		if want := []string{"3 a=], 1h0m0s <nil>", "6 b= 1h0m0s <nil>"}; !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package main
+package records
 
 import (
 	"bufio"
@@ -7,6 +7,8 @@ import (
 	"errors"
 	"io"
 	"unicode/utf8"
+
+	"github.com/replkv/replkv/internal/cli"
 )
 
 // arraySplitter cuts the input of import into lines, but keeps the lines of an indented object
@@ -51,7 +53,7 @@ func (s *arraySplitter) next(data []byte, atEOF bool) (advance int, piece []byte
 	switch {
 	case len(data) == 0 && (!atEOF || s.expects == anyStart || s.expects == nothing), !atEOF && !utf8.FullRune(data):
 	case len(data) == 0:
-		err = badUsage("line %d: the array does not end", s.line)
+		err = cli.BadUsage("line %d: the array does not end", s.line)
 	case s.expects == anyStart && data[0] != '[':
 		s.expects = moreLines
 		return s.lines(data, atEOF)
@@ -62,9 +64,9 @@ func (s *arraySplitter) next(data []byte, atEOF bool) (advance int, piece []byte
 	case data[0] == ',' && s.expects == commaOrEnd:
 		s.expects, advance = element, 1
 	case s.expects == commaOrEnd:
-		err = badUsage("line %d: a comma or the end of the array is missing", s.line)
+		err = cli.BadUsage("line %d: a comma or the end of the array is missing", s.line)
 	case s.expects == nothing:
-		err = badUsage("line %d: there is more after the array", s.line)
+		err = cli.BadUsage("line %d: there is more after the array", s.line)
 	default:
 		return s.element(data, atEOF)
 	}
@@ -91,12 +93,12 @@ func (s *arraySplitter) lines(data []byte, atEOF bool) (advance int, piece []byt
 	case err != nil && !invalid && !atEOF:
 		return 0, nil, nil
 	case err != nil && !invalid:
-		return 0, nil, badUsage("line %d: the object does not end before the input does", s.line)
+		return 0, nil, cli.BadUsage("line %d: the object does not end before the input does", s.line)
 	case end <= advance:
 		return advance, piece, nil
 	case invalid:
 		at := s.line + int64(bytes.Count(data[:end-1], []byte("\n")))
-		return 0, nil, badUsage("line %d: the object does not end on this line, and line %d does not continue it: %v", s.line, at, err)
+		return 0, nil, cli.BadUsage("line %d: the object does not end on this line, and line %d does not continue it: %v", s.line, at, err)
 	}
 	return end, object, nil
 }
@@ -107,7 +109,7 @@ func (s *arraySplitter) element(data []byte, atEOF bool) (advance int, piece []b
 	case errors.Is(err, io.ErrUnexpectedEOF) && !atEOF:
 		return 0, nil, nil
 	case err != nil:
-		return 0, nil, badUsage("line %d: %v", s.line, err)
+		return 0, nil, cli.BadUsage("line %d: %v", s.line, err)
 	}
 	s.expects = commaOrEnd
 	return len(raw), raw, nil

@@ -1,4 +1,4 @@
-package main
+package records
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 
 // renewal is a record that may give its time to a lease that exists already.
 type renewal struct {
-	record
+	Record
 	target *pageLease
 	done   bool
 }
@@ -22,8 +22,8 @@ type renewal struct {
 //
 // A record with less time does not renew its lease. Otherwise each repetition of an import would
 // extend the key's life, and would shorten what a keep-alive gives.
-func (l *loader) renew(ctx context.Context, records []record, leases map[kv.LeaseID]*pageLease) ([]record, error) {
-	if l.ifAbsent {
+func (l *Loader) renew(ctx context.Context, records []Record, leases map[kv.LeaseID]*pageLease) ([]Record, error) {
+	if l.IfAbsent {
 		return records, nil
 	}
 	renewals := findRenewals(records, leases)
@@ -33,9 +33,9 @@ func (l *loader) renew(ctx context.Context, records []record, leases map[kv.Leas
 		if !r.done {
 			continue
 		}
-		written[r.key] = true
+		written[r.Key] = true
 		l.counts.Written++
-		l.touched.Add(r.key)
+		l.touched.Add(r.Key)
 		if err := l.leases.targets.put(r.lease, r.target.note()); err != nil {
 			return nil, err
 		}
@@ -44,16 +44,16 @@ func (l *loader) renew(ctx context.Context, records []record, leases map[kv.Leas
 		return nil, err
 	}
 	// After any other error, the ordinary writes report a cause that lasts.
-	return slices.DeleteFunc(records, func(r record) bool { return written[r.key] }), nil
+	return slices.DeleteFunc(records, func(r Record) bool { return written[r.Key] }), nil
 }
 
 // findRenewals leaves out a key with several records, because their writes must stay in order.
-func findRenewals(records []record, leases map[kv.LeaseID]*pageLease) []*renewal {
+func findRenewals(records []Record, leases map[kv.LeaseID]*pageLease) []*renewal {
 	var renewals []*renewal
 	for _, r := range records {
 		p := leases[r.lease]
 		if p != nil && p.ownTTL != 0 && len(p.keys) == 1 && r.ttl > roundedTTL(p.ownTTL) {
-			renewals = append(renewals, &renewal{record: r, target: p})
+			renewals = append(renewals, &renewal{Record: r, target: p})
 		}
 	}
 	if len(renewals) == 0 {
@@ -61,15 +61,15 @@ func findRenewals(records []record, leases map[kv.LeaseID]*pageLease) []*renewal
 	}
 	uses := make(map[string]int, len(records))
 	for _, r := range records {
-		uses[r.key]++
+		uses[r.Key]++
 	}
-	return slices.DeleteFunc(renewals, func(r *renewal) bool { return uses[r.key] > 1 })
+	return slices.DeleteFunc(renewals, func(r *renewal) bool { return uses[r.Key] > 1 })
 }
 
 // tryRenewal returns nil also if the store refuses this one renewal.
-func (l *loader) tryRenewal(ctx context.Context, r *renewal) error {
+func (l *Loader) tryRenewal(ctx context.Context, r *renewal) error {
 	asked := time.Since(l.leases.began)
-	res, err := l.db.Txn(ctx, renewInPlace(r.record, r.target.id))
+	res, err := l.DB.Txn(ctx, renewInPlace(r.Record, r.target.id))
 	switch {
 	case errors.Is(err, kv.ErrLeaseNotFound), errors.Is(err, kv.ErrPermissionDenied):
 		return nil
@@ -91,11 +91,11 @@ func (l *loader) tryRenewal(ctx context.Context, r *renewal) error {
 // lease, and another key could join after a lookup. So the transaction checks the lease after the
 // Set. If the key has moved, a step that needs a missing lease fails, and that undoes the Set. This
 // step names a neighbor of the key, because a transaction must not put a key twice.
-func renewInPlace(r record, id kv.LeaseID) kv.Txn {
-	attached := []kv.Compare{{Range: kv.Key(r.key), Target: kv.TargetLease, Is: kv.Equal, Number: int64(id)}}
-	set := kv.SetOp(r.key, r.value)
+func renewInPlace(r Record, id kv.LeaseID) kv.Txn {
+	attached := []kv.Compare{{Range: kv.Key(r.Key), Target: kv.TargetLease, Is: kv.Equal, Number: int64(id)}}
+	set := kv.SetOp(r.Key, r.Value)
 	set.TTL = r.ttl
-	abort := kv.SetOp(r.key+"\x00", nil)
+	abort := kv.SetOp(r.Key+"\x00", nil)
 	abort.Lease = verbs.DrawLeaseID()
 	check := kv.TxnOp(kv.Txn{If: attached, Else: []kv.Op{abort}})
 	return kv.Txn{If: attached, Then: []kv.Op{set, check}}

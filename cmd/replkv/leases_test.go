@@ -3,24 +3,43 @@ package main
 import (
 	"errors"
 	"fmt"
-	"math"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/cmd/replkv/internal/records"
 	"github.com/replkv/replkv/internal/base/leasemove"
 	"github.com/replkv/replkv/internal/base/secret"
-	"github.com/replkv/replkv/internal/bridge"
-	"github.com/replkv/replkv/internal/member/lease"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
-	"github.com/replkv/replkv/replkvtest"
 )
+
+func succeeds(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func leaseOfKey(t *testing.T, db kv.Store, key string) (info leasemove.Info) {
+	t.Helper()
+	item, err := db.Get(t.Context(), key)
+	succeeds(t, err)
+	info.LeaseInfo, err = db.TimeToLive(t.Context(), item.Lease, kv.WithKeys(), leasemove.KindTo(&info.Kind))
+	succeeds(t, err)
+	return info
+}
+
+func setWithTTL(t *testing.T, db kv.Store, key string, ttl time.Duration) kv.LeaseID {
+	t.Helper()
+	_, err := db.Set(t.Context(), key, []byte("old"), kv.TTL(ttl))
+	succeeds(t, err)
+	return leaseOfKey(t, db, key).ID
+}
 
 func TestEverySourceKeepsLeases(t *testing.T) {
 	sweep.Heavy(t)
@@ -75,48 +94,8 @@ func TestEverySourceKeepsLeases(t *testing.T) {
 	succeeds(t, err)
 	finder := stoppedStore{stopped}.leases(ctx, "")
 	succeeds(t, stopped.Close())
-	if _, err := finder.find(ctx, []kv.LeaseID{want.ID}); err == nil {
+	if _, err := finder.Find(ctx, []kv.LeaseID{want.ID}); err == nil {
 		t.Error("a store that cannot be read reports no error")
-	}
-}
-
-// The first and the last key share a lease, which ends during the export.
-func TestExportFindsLeasesInPages(t *testing.T) {
-	sweep.Heavy(t)
-	const keys = findItems + 100
-	for singles, lists := range map[int64]bool{0: true, findItems: true, math.MaxInt64: false} {
-		synctest.Test(t, func(t *testing.T) {
-			ctx := t.Context()
-			db := replkvtest.Open(t)
-			shared, err := db.Grant(ctx, time.Hour)
-			succeeds(t, err)
-			w := kv.NewBulkWriter(ctx, db)
-			for i := range keys {
-				succeeds(t, w.Set(fmt.Sprint("k", i), nil, kv.TTL(time.Hour)))
-			}
-			succeeds(t, errors.Join(w.Set("a", nil, kv.WithLease(shared)), w.Set("z", nil, kv.WithLease(shared)), w.Flush()))
-			finder := &remoteLeases{db: replkvtest.Client(t, db), singles: singles}
-			defer finder.close()
-			n := 0
-			for item, err := range withLeases(ctx, db.Scan(ctx, kv.All()), finder) {
-				if err != nil || item.info.ID != item.Lease || item.info.TTL != time.Hour || item.info.Kind != leasemove.KindOf(item.Lease != shared) {
-					t.Fatalf("%+v, %v", item, err)
-				}
-				if n == 0 {
-					succeeds(t, db.Revoke(ctx, shared))
-				}
-				n++
-			}
-			if n != keys+2 || finder.listed != lists {
-				t.Errorf("%d lookups allowed: %d keys, listed %v", singles, n, finder.listed)
-			}
-			finder.db.Close()
-			for _, err = range withLeases(ctx, db.Scan(ctx, kv.All()), &remoteLeases{db: finder.db, singles: singles}) {
-			}
-			if !errors.Is(err, kv.ErrClosed) {
-				t.Errorf("with a closed client: %v", err)
-			}
-		})
 	}
 }
 
@@ -143,15 +122,15 @@ func TestSlowExportKeepsOverwrittenKey(t *testing.T) {
 	l, addr := listenLocally(t)
 	db := openStore(t, replkv.Config{Peers: "a=" + addr, Secret: text, Listener: l})
 	w := kv.NewBulkWriter(ctx, db)
-	for i := range 10 * listedPerLookup {
+	for i := range 10 * records.ListedPerLookup {
 		succeeds(t, w.Set(fmt.Sprint("other/", i), nil, kv.TTL(time.Hour)))
 	}
 	for _, c := range []struct {
 		prefix string
 		plain  int
-	}{{"", 0}, {"app/", 0}, {"app/", 20 * listedPerLookup}} {
+	}{{"", 0}, {"app/", 0}, {"app/", 20 * records.ListedPerLookup}} {
 		for _, key := range []string{"app/a", "app/b", "app/z"} {
-			succeeds(t, w.Set(key, []byte(strings.Repeat("x", findBytes/2)), kv.TTL(time.Hour)))
+			succeeds(t, w.Set(key, []byte(strings.Repeat("x", records.FindBytes/2)), kv.TTL(time.Hour)))
 		}
 		for i := range c.plain {
 			succeeds(t, w.Set(fmt.Sprint("app/plain", i), nil))
@@ -169,46 +148,29 @@ func TestSlowExportKeepsOverwrittenKey(t *testing.T) {
 	}
 }
 
-// New leases have higher IDs, so a slow reader of the list always has more of them ahead.
-func TestLeaseListEndsBesideWrites(t *testing.T) {
+func TestCopyFromBackupRenews(t *testing.T) {
 	sweep.Heavy(t)
-	synctest.Test(t, func(t *testing.T) {
-		ctx := t.Context()
-		db := replkvtest.Open(t)
-		var last kv.LeaseID
-		addPage := func() {
-			ids := make([]kv.LeaseID, lease.MaxIDs)
-			for i := range ids {
-				last++
-				ids[i] = last
-			}
-			_, err := concurrently(ids, func(id kv.LeaseID) error {
-				_, err := db.Grant(ctx, time.Hour, kv.WithLeaseID(id), leasemove.Recreate{Remaining: time.Hour})
-				return err
-			})
-			succeeds(t, err)
+	t.Parallel()
+	const oneDay = 24 * time.Hour
+	text := secret.Generate()
+	authority, _ := secret.Parse(text)
+	credential, _ := authority.Issue(secret.Rights{Name: "app", Write: []string{"app/"}, Expires: time.Now().Add(time.Hour)})
+	l, addr := listenLocally(t)
+	db := openStore(t, replkv.Config{Peers: "a=" + addr, Secret: text, Listener: l})
+	id := setWithTTL(t, db, "app/a", oneDay)
+	setWithTTL(t, db, "app/b", time.Hour)
+	var backup strings.Builder
+	_, err := db.Backup(t.Context(), &backup)
+	from := filepath.Join(t.TempDir(), "backup")
+	caller := filepath.Join(t.TempDir(), "caller")
+	succeeds(t, errors.Join(err, os.WriteFile(from, []byte(backup.String()), 0o600)))
+	for _, key := range []string{text, credential} {
+		succeeds(t, os.WriteFile(caller, []byte(key), 0o600))
+		setWithTTL(t, db, "app/a", time.Minute)
+		setWithTTL(t, db, "app/b", oneDay)
+		call(t, 0, `much later for the key "app/b"`, "copy", "--from", from, "-e", addr, "--secret-file", caller)
+		if got := leaseOfKey(t, db, "app/a"); got.ID != id || got.Remaining < 23*time.Hour {
+			t.Errorf("app/a has lease %d for %v, want lease %d for about a day", got.ID, got.Remaining, id)
 		}
-		addPage()
-		_, err := db.Grant(ctx, time.Hour, kv.WithLeaseID(math.MaxInt64))
-		succeeds(t, err)
-		state, err := bridge.Of(db).Freeze(ctx)
-		succeeds(t, err)
-		defer state.Close()
-		var seen kv.LeaseID
-		for l, err := range bridge.LeasesOf(state).EachLease(ctx) {
-			if err != nil || (l.ID != seen+1 && l.ID != math.MaxInt64) {
-				t.Fatalf("after lease %d: %+v, %v", seen, l, err)
-			}
-			seen = l.ID
-			if seen == 6*lease.MaxIDs {
-				t.Fatal("the list follows the new leases")
-			}
-			if seen == last {
-				addPage()
-			}
-		}
-		if seen != math.MaxInt64 {
-			t.Errorf("the list ends at lease %d", seen)
-		}
-	})
+	}
 }

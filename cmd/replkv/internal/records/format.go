@@ -1,29 +1,36 @@
-package main
+package records
 
 import (
 	"errors"
 	"regexp"
 	"strings"
+
+	"github.com/replkv/replkv/internal/cli"
 )
 
-// importFormat is the value of import's flag --format.
-type importFormat string
+// Format is the value of import's flag --format.
+type Format string
 
+// These are the formats that Read accepts.
 const (
-	formatOwn    importFormat = "replkv"
-	formatConsul importFormat = "consul"
-	formatEtcd   importFormat = "etcd"
+	FormatOwn    Format = "replkv"
+	FormatConsul Format = "consul"
+	FormatEtcd   Format = "etcd"
 )
 
-func (f importFormat) String() string { return string(f) }
-func (importFormat) Type() string     { return "string" }
+// String implements pflag.Value.
+func (f Format) String() string { return string(f) }
 
-func (f *importFormat) Set(text string) error {
-	switch format := importFormat(strings.ToLower(strings.TrimSpace(text))); format {
-	case formatOwn, formatConsul, formatEtcd:
+// Type implements pflag.Value.
+func (Format) Type() string { return "string" }
+
+// Set implements pflag.Value.
+func (f *Format) Set(text string) error {
+	switch format := Format(strings.ToLower(strings.TrimSpace(text))); format {
+	case FormatOwn, FormatConsul, FormatEtcd:
 		*f = format
 	case "etcdctl":
-		*f = formatEtcd
+		*f = FormatEtcd
 	default:
 		return errors.New("the formats are replkv, consul and etcd")
 	}
@@ -31,30 +38,30 @@ func (f *importFormat) Set(text string) error {
 }
 
 // source returns the command that prints the format.
-func (f importFormat) source() string {
+func (f Format) source() string {
 	switch f {
-	case formatConsul:
+	case FormatConsul:
 		return "consul kv export"
-	case formatEtcd:
+	case FormatEtcd:
 		return "etcdctl get -w json"
 	}
 	return "replkv export"
 }
 
 // needed returns the error for an input in this format, if --format names another.
-func (f importFormat) needed() error {
-	return badUsage("this looks like the output of %q; give --format %s", f.source(), f)
+func (f Format) needed() error {
+	return cli.BadUsage("this looks like the output of %q; give --format %s", f.source(), f)
 }
 
 // format returns the format that the names of an entry's fields point to, or "". They must be in lower case.
-func (o jsonFields) format() importFormat {
+func (o jsonFields) format() Format {
 	switch {
 	case o.has("revision"), o.has("keybase64"), o.has("valuebase64"):
-		return formatOwn
+		return FormatOwn
 	case o.has("flags"):
-		return formatConsul
+		return FormatConsul
 	case o.has("create_revision"), o.has("mod_revision"), o.has("kvs"):
-		return formatEtcd
+		return FormatEtcd
 	}
 	return ""
 }

@@ -1,4 +1,4 @@
-package main
+package records
 
 import (
 	"context"
@@ -24,20 +24,20 @@ type drift struct {
 // That allows for rounding, and for the age of a recent export.
 const minDrift = 5 * time.Second
 
-func (d *drift) count(r record, t target) {
+func (d *drift) count(r Record, t target) {
 	switch {
 	case t.until == 0:
-		d.unknown.add(r.key)
+		d.unknown.add(r.Key)
 	case t.left < r.ttl:
-		d.earlier.add(r.key)
+		d.earlier.add(r.Key)
 	default:
-		d.later.add(r.key)
+		d.later.add(r.Key)
 	}
 }
 
 // drifting returns the records that will be written, but are not known to get their time.
-func (l *loader) drifting(ctx context.Context, records []record, leases map[kv.LeaseID]*pageLease) []record {
-	var found []record
+func (l *Loader) drifting(ctx context.Context, records []Record, leases map[kv.LeaseID]*pageLease) []Record {
+	var found []Record
 	for _, r := range records {
 		p := leases[r.lease]
 		if p == nil || p.ended || r.ttl == 0 {
@@ -47,22 +47,22 @@ func (l *loader) drifting(ctx context.Context, records []record, leases map[kv.L
 			found = append(found, r)
 		}
 	}
-	if !l.ifAbsent {
+	if !l.IfAbsent {
 		return found
 	}
 	var exists sync.Map // the bulk writer does not report which keys it leaves alone
-	concurrently(found, func(r record) error {
-		_, err := l.db.Get(ctx, r.key)
+	concurrently(found, func(r Record) error {
+		_, err := l.DB.Get(ctx, r.Key)
 		if errors.Is(err, kv.ErrNotFound) {
 			return nil
 		}
 		if err == nil {
-			exists.Store(r.key, true)
+			exists.Store(r.Key, true)
 		}
 		return err // the keys that have not been read count as absent
 	})
-	return slices.DeleteFunc(found, func(r record) bool {
-		_, leftAlone := exists.Load(r.key)
+	return slices.DeleteFunc(found, func(r Record) bool {
+		_, leftAlone := exists.Load(r.Key)
 		return leftAlone
 	})
 }

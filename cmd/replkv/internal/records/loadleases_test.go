@@ -1,7 +1,8 @@
-package main
+package records
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -32,10 +33,12 @@ func ttlLines(id kv.LeaseID, keys ...string) (text string) {
 }
 
 // importText returns what the import has printed on stderr.
-func importText(t *testing.T, l *loader, text string, want loadCounts) string {
+func importText(t *testing.T, l *Loader, text string, want Counts) string {
 	t.Helper()
 	var notes strings.Builder
-	err := (&app{out: io.Discard, err: &notes}).load(t.Context(), "import", l, readRecords(strings.NewReader(text), io.Discard))
+	l.Notes = &notes
+	err := l.Load(t.Context(), readRecords(strings.NewReader(text), io.Discard))
+	l.Warn(t.Context())
 	if err != nil || l.counts != want {
 		t.Fatalf("got %+v and the error %v, want %+v", l.counts, err, want)
 	}
@@ -60,7 +63,7 @@ func TestImportRecreatesTTL(t *testing.T) {
 				db = replkvtest.Client(t, local)
 			}
 			for range 2 {
-				notes := importText(t, &loader{db: db}, ttlLines(7, "a", "b")+ttlLines(8, "c"), loadCounts{Written: 3})
+				notes := importText(t, &Loader{DB: db}, ttlLines(7, "a", "b")+ttlLines(8, "c"), Counts{Written: 3})
 				if l := leaseOfKey(t, db, "a"); notes != "" || l.ID != 7 || l.Kind != leasemove.Own || l.TTL != time.Hour || len(l.Keys) != 2 {
 					t.Fatalf("%+v, notes %q", l, notes)
 				}
@@ -85,12 +88,12 @@ func TestResumedImportSharesLease(t *testing.T) {
 					_, err := db.Grant(t.Context(), time.Hour, kv.WithLeaseID(7))
 					succeeds(t, err)
 				}
-				importText(t, &loader{db: db}, ttlLines(7, "b"), loadCounts{Written: 1})
-				want := loadCounts{Written: 3}
+				importText(t, &Loader{DB: db}, ttlLines(7, "b"), Counts{Written: 1})
+				want := Counts{Written: 3}
 				if ifAbsent {
-					want = loadCounts{Written: 2, Existed: 1}
+					want = Counts{Written: 2, Existed: 1}
 				}
-				importText(t, &loader{db: db, ifAbsent: ifAbsent}, ttlLines(7, "a", "b", "c"), want)
+				importText(t, &Loader{DB: db, IfAbsent: ifAbsent}, ttlLines(7, "a", "b", "c"), want)
 				if l := leaseOfKey(t, db, "a"); (l.ID != 7) != collides || l.ID&verbs.DrawnBit != 0 || l.Kind != leasemove.Own || len(l.Keys) != 3 {
 					t.Errorf("collision %v, --if-absent %v: %+v", collides, ifAbsent, l)
 				}
@@ -104,7 +107,7 @@ func TestImportIfAbsentLeavesNoEmptyLease(t *testing.T) {
 		db := replkvtest.Open(t)
 		_, err := db.Set(t.Context(), "a", nil)
 		succeeds(t, err)
-		importText(t, &loader{db: db, ifAbsent: true}, ttlLines(7, "a")+ttlLines(8, "b"), loadCounts{Written: 1, Existed: 1})
+		importText(t, &Loader{DB: db, IfAbsent: true}, ttlLines(7, "a")+ttlLines(8, "b"), Counts{Written: 1, Existed: 1})
 		if all, err := db.Leases(t.Context()); len(all) != 1 || all[0].ID != 8 {
 			t.Errorf("%+v, %v", all, err)
 		}
@@ -115,9 +118,9 @@ func TestImportIfAbsentLeavesNoEmptyLease(t *testing.T) {
 func TestLeaseBetweenPages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := replkvtest.Open(t)
-		l := &loader{db: db, leases: loadedLeases{began: time.Now()}}
+		l := &Loader{DB: db, leases: loadedLeases{began: time.Now()}}
 		page := func(text string) {
-			var records []record
+			var records []Record
 			for r, err := range readRecords(strings.NewReader(text), io.Discard) {
 				succeeds(t, err)
 				records = append(records, r)
@@ -135,7 +138,7 @@ func TestLeaseBetweenPages(t *testing.T) {
 		time.Sleep(45 * time.Second)
 		page(ttlLines(7, "d"))
 		page(ttlLines(7, "e"))
-		if l.counts != (loadCounts{Written: 4, Expired: 2}) {
+		if l.counts != (Counts{Written: 4, Expired: 2}) {
 			t.Errorf("%+v", l.counts)
 		}
 	})
@@ -168,7 +171,7 @@ func TestImportFallsBackToGrant(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			db := replkvtest.Client(t, replkvtest.Open(t))
-			notes := importText(t, &loader{db: withoutRecreate{db, c.refusal}}, c.text, loadCounts{Written: 2})
+			notes := importText(t, &Loader{DB: withoutRecreate{db, c.refusal}}, c.text, Counts{Written: 2})
 			if l := leaseOfKey(t, db, "b"); strings.Count(notes, c.want) != 1 || l.ID != 8 || l.Kind != leasemove.Granted || l.TTL != time.Minute {
 				t.Errorf("%+v, notes %q, want %q once", l, notes, c.want)
 			}
@@ -221,7 +224,7 @@ func TestImportSkipsExpiredLeasesTogether(t *testing.T) {
 		for id := range kv.LeaseID(pageLeases + 10) {
 			text.WriteString(ttlLines(id+1, fmt.Sprint("k", int(id))))
 		}
-		importText(t, &loader{db: db}, text.String(), loadCounts{Written: 10, Expired: pageLeases})
+		importText(t, &Loader{DB: db}, text.String(), Counts{Written: 10, Expired: pageLeases})
 		if n := db.txns.Load(); n > 20 {
 			t.Errorf("the import has needed %d transactions", n)
 		}
@@ -238,7 +241,7 @@ func TestImportOfJoinedExports(t *testing.T) {
 				text.WriteString(ttlLines(id, "a"))
 			}
 			for range 2 {
-				importText(t, &loader{db: db}, text.String(), loadCounts{Written: int64(len(ids))})
+				importText(t, &Loader{DB: db}, text.String(), Counts{Written: int64(len(ids))})
 				if got := leaseOfKey(t, db, "a"); got.ID != ids[len(ids)-1] {
 					t.Errorf("after the leases %v: %+v", ids, got)
 				}
@@ -250,13 +253,51 @@ func TestImportOfJoinedExports(t *testing.T) {
 func TestImportNoticeNeedsAGrant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := replkvtest.Open(t)
-		importText(t, &loader{db: db}, ttlLines(7, "a"), loadCounts{Written: 1})
+		importText(t, &Loader{DB: db}, ttlLines(7, "a"), Counts{Written: 1})
 		old := withoutRecreate{db, kv.ErrUpgradeNeeded}
-		if notes := importText(t, &loader{db: old}, ttlLines(7, "a"), loadCounts{Written: 1}); notes != "" {
+		if notes := importText(t, &Loader{DB: old}, ttlLines(7, "a"), Counts{Written: 1}); notes != "" {
 			t.Errorf("the key has kept its lease, but import says: %s", notes)
 		}
-		if notes := importText(t, &loader{db: old}, ttlLines(7, "b"), loadCounts{Written: 1}); !strings.Contains(notes, "from Grant") {
+		if notes := importText(t, &Loader{DB: old}, ttlLines(7, "b"), Counts{Written: 1}); !strings.Contains(notes, "from Grant") {
 			t.Errorf("the key has got a granted lease, but import says %q", notes)
+		}
+	})
+}
+
+func TestImportAvoidsUnrelatedLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const id = 1<<62 + 1
+		db := replkvtest.Open(t)
+		if _, err := db.Grant(t.Context(), time.Minute, kv.WithLeaseID(id)); err != nil {
+			t.Fatal(err)
+		}
+		for key, origin := range map[string]string{"own": "here", "foreign": "elsewhere", "unknown": ""} {
+			text := fmt.Sprintf(`{"key":%q,"value":"","lease":4.611686018427388e+18,"leaseText":"%d","ttl":3600,"cluster":%q}`, key, id, origin)
+			l := &Loader{DB: db, Cluster: "here", Notes: io.Discard}
+			err := l.Load(t.Context(), readRecords(strings.NewReader(text), io.Discard))
+			item, getErr := db.Get(t.Context(), key)
+			if err := errors.Join(err, getErr); err != nil || item.Lease == 0 || (item.Lease == id) != (key == "own") {
+				t.Errorf("%s has lease %d: %v", key, item.Lease, err)
+			}
+		}
+	})
+}
+
+// hiddenLeases answers as a server does to a caller that may only write.
+type hiddenLeases struct{ kv.Store }
+
+func (hiddenLeases) TimeToLive(context.Context, kv.LeaseID, ...kv.LeaseOption) (kv.LeaseInfo, error) {
+	return kv.LeaseInfo{}, kv.ErrPermissionDenied
+}
+
+func TestImportWithoutTheRightToLookUpALease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := &Loader{DB: hiddenLeases{replkvtest.Open(t)}, Notes: t.Output(), leases: loadedLeases{began: time.Now()}}
+		succeeds(t, l.write(t.Context(), []Record{{Key: "a", lease: 7, ttl: time.Second}}))
+		time.Sleep(time.Minute)
+		succeeds(t, l.write(t.Context(), []Record{{Key: "b", lease: 7, ttl: time.Second}, {Key: "c"}}))
+		if want := (Counts{Written: 2, Expired: 1}); l.counts != want {
+			t.Errorf("got %+v, want %+v", l.counts, want)
 		}
 	})
 }

@@ -1,9 +1,10 @@
-package main
+package records
 
 import (
 	"context"
 	"errors"
 	"iter"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -16,39 +17,41 @@ import (
 	"github.com/replkv/replkv/store"
 )
 
-// A leaseFinder looks up the leases of the keys that export and copy read.
-type leaseFinder interface {
-	// find returns a result for each ID. Its TTL is 0 if the lease has ended.
-	find(ctx context.Context, ids []kv.LeaseID) ([]leasemove.Info, error)
-	close()
+// A LeaseFinder looks up the leases of the keys that export and copy read.
+type LeaseFinder interface {
+	// Find returns a result for each ID. Its TTL is 0 if the lease has ended.
+	Find(ctx context.Context, ids []kv.LeaseID) ([]leasemove.Info, error)
+	// Close removes the temporary file, if the finder has one.
+	Close()
 }
 
-type leasedItem struct {
+// LeasedItem is an item with its lease.
+type LeasedItem struct {
 	kv.Item
-	info leasemove.Info
+	Info leasemove.Info // its TTL is 0 if the item has no lease, or if the lease has ended
 }
 
-// The leases of this many items are looked up together.
+// The leases of this many items, or of items with this many bytes, are looked up together.
 const (
 	findItems = 4096
-	findBytes = 1 << 20
+	FindBytes = 1 << 20
 )
 
-// withLeases adds its lease to each item.
-func withLeases(ctx context.Context, items iter.Seq2[kv.Item, error], leases leaseFinder) iter.Seq2[leasedItem, error] {
-	return func(yield func(leasedItem, error) bool) {
+// WithLeases adds its lease to each item.
+func WithLeases(ctx context.Context, items iter.Seq2[kv.Item, error], leases LeaseFinder) iter.Seq2[LeasedItem, error] {
+	return func(yield func(LeasedItem, error) bool) {
 		var held []kv.Item
 		size := 0
 		for item, err := range items {
 			if err != nil {
 				if yieldLeased(ctx, held, leases, yield) {
-					yield(leasedItem{}, err)
+					yield(LeasedItem{}, err)
 				}
 				return
 			}
 			held = append(held, item)
 			size += len(item.Key) + len(item.Value)
-			if held[0].Lease != 0 && len(held) < findItems && size < findBytes {
+			if held[0].Lease != 0 && len(held) < findItems && size < FindBytes {
 				continue
 			}
 			if !yieldLeased(ctx, held, leases, yield) {
@@ -63,7 +66,7 @@ func withLeases(ctx context.Context, items iter.Seq2[kv.Item, error], leases lea
 }
 
 // yieldLeased returns false if the sequence must end. The error of a lookup comes with the first item.
-func yieldLeased(ctx context.Context, items []kv.Item, leases leaseFinder, yield func(leasedItem, error) bool) bool {
+func yieldLeased(ctx context.Context, items []kv.Item, leases LeaseFinder, yield func(LeasedItem, error) bool) bool {
 	var ids []kv.LeaseID
 	for _, item := range items {
 		if item.Lease != 0 {
@@ -75,15 +78,15 @@ func yieldLeased(ctx context.Context, items []kv.Item, leases leaseFinder, yield
 	var infos []leasemove.Info
 	if len(ids) > 0 {
 		var err error
-		if infos, err = leases.find(ctx, ids); err != nil {
-			yield(leasedItem{Item: items[0]}, err)
+		if infos, err = leases.Find(ctx, ids); err != nil {
+			yield(LeasedItem{Item: items[0]}, err)
 			return false
 		}
 	}
 	for _, item := range items {
-		out := leasedItem{Item: item}
+		out := LeasedItem{Item: item}
 		if i, found := slices.BinarySearch(ids, item.Lease); found {
-			out.info = infos[i]
+			out.Info = infos[i]
 		}
 		if !yield(out, nil) {
 			return false
@@ -92,12 +95,14 @@ func yieldLeased(ctx context.Context, items []kv.Item, leases leaseFinder, yield
 	return true
 }
 
-// storedLeases finds the leases of a state that no member runs.
+// LeasesOfState returns the finder for a state that no member runs.
+func LeasesOfState(state *store.Store) LeaseFinder { return storedLeases{state} }
+
 type storedLeases struct{ state *store.Store }
 
-func (storedLeases) close() {}
+func (storedLeases) Close() {}
 
-func (s storedLeases) find(_ context.Context, ids []kv.LeaseID) ([]leasemove.Info, error) {
+func (s storedLeases) Find(_ context.Context, ids []kv.LeaseID) ([]leasemove.Info, error) {
 	rows, err := hidden.Of(s.state).Rows.Find(ids)
 	if err != nil {
 		return nil, err
@@ -121,15 +126,36 @@ type remoteLeases struct {
 	ahead   iter.Seq2[kv.Item, error] // the keys for lookAhead; nil once it has run, or if the caller may not list leases
 }
 
-func (r *remoteLeases) close() { r.known.close() }
+// ListedPerLookup is about how many leases can be listed in the time that it takes to look up one.
+const ListedPerLookup = 16
+
+// LeasesOfPrefix returns the finder for the keys with a prefix, as a scan with opts reads them. To
+// list all leases is the fastest way, and leaves them the least time to end during the export. But
+// a prefix may have only a few of them.
+func LeasesOfPrefix(ctx context.Context, db *client.Client, prefix string, opts ...kv.ScanOption) LeaseFinder {
+	r := &remoteLeases{db: db}
+	if prefix != "" {
+		s, _ := db.Status(ctx) // without it, all leases are listed
+		r.singles = s.GetLeases() / ListedPerLookup
+		r.ahead = db.Scan(ctx, kv.Prefix(prefix), append([]kv.ScanOption{kv.KeysOnly()}, opts...)...)
+	}
+	return r
+}
+
+// LeasesByLookup returns a finder that looks up each lease, for a caller that may not list them.
+func LeasesByLookup(db *client.Client) LeaseFinder {
+	return &remoteLeases{db: db, singles: math.MaxInt64}
+}
+
+func (r *remoteLeases) Close() { r.known.close() }
 
 // lookAhead finds the leases of all keys, without waiting for the export's output. A lease may end as soon as its key is
 // overwritten, and a later lookup would then leave out that key.
 func (r *remoteLeases) lookAhead(ctx context.Context) error {
 	keys := r.ahead
 	r.ahead = nil
-	worthwhile := r.singles * listedPerLookup // with more keys than this, the list is faster
-	for _, err := range withLeases(ctx, keys, r) {
+	worthwhile := r.singles * ListedPerLookup // with more keys than this, the list is faster
+	for _, err := range WithLeases(ctx, keys, r) {
 		if err != nil || r.listed {
 			return err
 		}
@@ -141,7 +167,7 @@ func (r *remoteLeases) lookAhead(ctx context.Context) error {
 	return nil
 }
 
-func (r *remoteLeases) find(ctx context.Context, ids []kv.LeaseID) ([]leasemove.Info, error) {
+func (r *remoteLeases) Find(ctx context.Context, ids []kv.LeaseID) ([]leasemove.Info, error) {
 	if r.ahead != nil {
 		if err := r.lookAhead(ctx); err != nil {
 			return nil, err
@@ -164,14 +190,14 @@ func (r *remoteLeases) find(ctx context.Context, ids []kv.LeaseID) ([]leasemove.
 		r.singles -= int64(len(missing))
 		err := r.lookUp(ctx, missing)
 		if errors.Is(err, kv.ErrPermissionDenied) && r.list(ctx) == nil { // an application may allow only the list
-			return r.find(ctx, ids)
+			return r.Find(ctx, ids)
 		}
 		return infos, err
 	}
 	if err := r.list(ctx); err != nil {
 		return nil, err
 	}
-	return r.find(ctx, ids)
+	return r.Find(ctx, ids)
 }
 
 func (r *remoteLeases) remember(l *leasemove.Info) error {

@@ -1,20 +1,14 @@
-package main
+package records
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/base/secret"
-	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/replkvtest"
 )
@@ -61,7 +55,7 @@ func TestThreeImportsRenewOnce(t *testing.T) {
 		time.Sleep(time.Second)
 		text := timedLine("short", short, oneDay) + timedLine("long", long, 2*time.Hour-time.Second)
 		for i := range time.Duration(3) {
-			wantNotice(t, importText(t, &loader{db: db}, text, loadCounts{Written: 2}), "")
+			wantNotice(t, importText(t, &Loader{DB: db}, text, Counts{Written: 2}), "")
 			wantImported(t, db, "short", short, oneDay-i*time.Minute)
 			wantImported(t, db, "long", long, 2*time.Hour-i*time.Minute)
 			time.Sleep(time.Minute)
@@ -87,7 +81,7 @@ func TestImportCountsKeysWithAnotherTime(t *testing.T) {
 		succeeds(t, err)
 		text := timedLine("aged", aged, time.Hour) + timedLine("long", long, time.Hour) + timedLine("lock", granted, oneDay)
 		text += timedLine("fresh", 7, time.Hour) + timedLine("edited", 7, oneDay)
-		notes := importText(t, &loader{db: db}, text, loadCounts{Written: 5})
+		notes := importText(t, &Loader{DB: db}, text, Counts{Written: 5})
 		wantNotice(t, notes, `much earlier for 3 keys, such as "aged"; much later for the key "long".`)
 		wantImported(t, db, "aged", aged, 10*time.Minute)
 		wantImported(t, db, "long", long, oneDay)
@@ -105,7 +99,7 @@ func TestImportOfPartOfAnIndexedTable(t *testing.T) {
 		before := leaseOfKey(t, db, "users/ann")
 		keys, err := db.Count(t.Context(), kv.All())
 		succeeds(t, err)
-		notes := importText(t, &loader{db: db}, timedLine("users/ann", before.ID, oneDay), loadCounts{Written: 1})
+		notes := importText(t, &Loader{DB: db}, timedLine("users/ann", before.ID, oneDay), Counts{Written: 1})
 		wantNotice(t, notes[:strings.Index(notes, "warning: table")], `much earlier for the key "users/ann"`)
 		wantImported(t, db, "users/ann", before.ID, time.Hour)
 		if got := leaseOfKey(t, db, "users/ann").Keys; len(got) < 2 || !slices.Equal(got, before.Keys) {
@@ -140,7 +134,7 @@ func TestImportKeepsALeaseThatAnotherKeyJoins(t *testing.T) {
 			_, err := db.Set(t.Context(), "row", nil, kv.WithLease(id))
 			return err
 		}}
-		notes := importText(t, &loader{db: joining}, timedLine("a", id, oneDay), loadCounts{Written: 1})
+		notes := importText(t, &Loader{DB: joining}, timedLine("a", id, oneDay), Counts{Written: 1})
 		wantNotice(t, notes, `much earlier for the key "a"`)
 		wantImported(t, db, "a", id, time.Hour)
 		if got := leaseOfKey(t, db, "a").Keys; !slices.Equal(got, []string{"a", "row"}) {
@@ -165,7 +159,7 @@ func TestImportKeepsALeaseThatItMayNotRenew(t *testing.T) {
 			{beforeRenewal{db, func() error { return kv.ErrPermissionDenied }}, oneDay, "much earlier"},
 			{beforeRenewal{db, func() error { return kv.ErrOverloaded }}, oneDay, "much earlier"},
 		} {
-			wantNotice(t, importText(t, &loader{db: c.db}, timedLine("a", id, c.ttl), loadCounts{Written: 1}), c.want)
+			wantNotice(t, importText(t, &Loader{DB: c.db}, timedLine("a", id, c.ttl), Counts{Written: 1}), c.want)
 			wantImported(t, db, "a", id, time.Hour)
 		}
 	})
@@ -187,7 +181,7 @@ func TestImportRenewsALeaseOfUnknownKind(t *testing.T) {
 		_, err = db.Set(t.Context(), "lock", nil, kv.WithLease(granted))
 		succeeds(t, err)
 		text := timedLine("own", own, oneDay) + timedLine("lock", granted, oneDay)
-		notes := importText(t, &loader{db: withoutKind{db}}, text, loadCounts{Written: 2})
+		notes := importText(t, &Loader{DB: withoutKind{db}}, text, Counts{Written: 2})
 		wantNotice(t, notes, `much earlier for the key "lock"`)
 		wantImported(t, db, "own", own, oneDay)
 		wantImported(t, db, "lock", granted, time.Hour)
@@ -199,7 +193,7 @@ func TestRenewalKeepsTheOrderOfAKey(t *testing.T) {
 		db := replkvtest.Open(t)
 		id := setWithTTL(t, db, "a", time.Hour)
 		text := timedLine("a", id, oneDay) + `{"key":"a","value":"last"}`
-		importText(t, &loader{db: db}, text, loadCounts{Written: 2})
+		importText(t, &Loader{DB: db}, text, Counts{Written: 2})
 		if item, err := db.Get(t.Context(), "a"); string(item.Value) != "last" {
 			t.Errorf("a = %s (%v), want last", item.Value, err)
 		}
@@ -212,37 +206,11 @@ func TestImportIfAbsentCountsOnlyWrittenKeys(t *testing.T) {
 		alone := setWithTTL(t, db, "alone", time.Hour)
 		shared := setWithTTL(t, db, "first", time.Hour)
 		text := timedLine("alone", alone, oneDay) + timedLine("first", shared, oneDay) + timedLine("second", shared, oneDay)
-		notes := importText(t, &loader{db: db, ifAbsent: true}, text, loadCounts{Written: 1, Existed: 2})
+		notes := importText(t, &Loader{DB: db, IfAbsent: true}, text, Counts{Written: 1, Existed: 2})
 		wantNotice(t, notes, `much earlier for the key "second".`)
 		wantImported(t, db, "second", shared, time.Hour)
 		if got := leaseOfKey(t, db, "alone").TTL; got != time.Hour {
 			t.Errorf("whole TTL of a key that is left alone = %v, want 1h", got)
 		}
 	})
-}
-
-func TestCopyFromBackupRenews(t *testing.T) {
-	sweep.Heavy(t)
-	t.Parallel()
-	text := secret.Generate()
-	authority, _ := secret.Parse(text)
-	credential, _ := authority.Issue(secret.Rights{Name: "app", Write: []string{"app/"}, Expires: time.Now().Add(time.Hour)})
-	l, addr := listenLocally(t)
-	db := openStore(t, replkv.Config{Peers: "a=" + addr, Secret: text, Listener: l})
-	id := setWithTTL(t, db, "app/a", oneDay)
-	setWithTTL(t, db, "app/b", time.Hour)
-	var backup strings.Builder
-	_, err := db.Backup(t.Context(), &backup)
-	from := filepath.Join(t.TempDir(), "backup")
-	caller := filepath.Join(t.TempDir(), "caller")
-	succeeds(t, errors.Join(err, os.WriteFile(from, []byte(backup.String()), 0o600)))
-	for _, key := range []string{text, credential} {
-		succeeds(t, os.WriteFile(caller, []byte(key), 0o600))
-		setWithTTL(t, db, "app/a", time.Minute)
-		setWithTTL(t, db, "app/b", oneDay)
-		call(t, 0, `much later for the key "app/b"`, "copy", "--from", from, "-e", addr, "--secret-file", caller)
-		if got := leaseOfKey(t, db, "app/a"); got.ID != id || got.Remaining < 23*time.Hour {
-			t.Errorf("app/a has lease %d for %v, want lease %d for about a day", got.ID, got.Remaining, id)
-		}
-	}
 }

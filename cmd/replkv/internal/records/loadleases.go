@@ -1,4 +1,4 @@
-package main
+package records
 
 import (
 	"cmp"
@@ -7,7 +7,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -18,12 +17,11 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// loadedLeases is what a loader knows about leases from one page to the next.
+// loadedLeases is what a Loader knows about leases from one page to the next.
 type loadedLeases struct {
 	began   time.Time
 	targets leaseMap // by the ID in the input
 
-	notes     io.Writer
 	notice    sync.Once
 	grantOnly atomic.Pointer[string] // why the cluster cannot recreate a lease
 }
@@ -55,7 +53,7 @@ type pageLease struct {
 
 // prepareLeases creates the records' leases, unless they exist. It returns them by their IDs in the input, and how many
 // records come before the first one that has failed.
-func (l *loader) prepareLeases(ctx context.Context, records []record) (leases map[kv.LeaseID]*pageLease, usable int, failed error) {
+func (l *Loader) prepareLeases(ctx context.Context, records []Record) (leases map[kv.LeaseID]*pageLease, usable int, failed error) {
 	leases = map[kv.LeaseID]*pageLease{}
 	var ordered []*pageLease
 	for i, r := range records {
@@ -71,7 +69,7 @@ func (l *loader) prepareLeases(ctx context.Context, records []record) (leases ma
 			leases[r.lease] = &pageLease{target: known, first: i}
 			ordered = append(ordered, leases[r.lease])
 		}
-		leases[r.lease].keys = append(leases[r.lease].keys, r.key)
+		leases[r.lease].keys = append(leases[r.lease].keys, r.Key)
 	}
 	done, failed := concurrently(ordered, func(p *pageLease) error { return l.prepare(ctx, p, records[p.first]) })
 	if failed != nil {
@@ -87,7 +85,7 @@ func (l *loader) prepareLeases(ctx context.Context, records []record) (leases ma
 }
 
 // prepare completes the lease whose first record in the page is r.
-func (l *loader) prepare(ctx context.Context, p *pageLease, r record) (err error) {
+func (l *Loader) prepare(ctx context.Context, p *pageLease, r Record) (err error) {
 	switch {
 	case p.id != 0 && time.Since(l.leases.began) < p.until:
 		return nil
@@ -108,10 +106,10 @@ func (l *loader) prepare(ctx context.Context, p *pageLease, r record) (err error
 	return err
 }
 
-func (l *loader) existing(ctx context.Context, id kv.LeaseID) (target, error) {
+func (l *Loader) existing(ctx context.Context, id kv.LeaseID) (target, error) {
 	asked := time.Since(l.leases.began)
 	var kind leasemove.Kind
-	info, err := l.db.TimeToLive(ctx, id, leasemove.KindTo(&kind))
+	info, err := l.DB.TimeToLive(ctx, id, leasemove.KindTo(&kind))
 	found := target{id: id, until: asked + info.Remaining, left: info.Remaining}
 	if kind != leasemove.Granted { // before v0.6.0, a server does not report the kind
 		found.ownTTL = info.TTL
@@ -120,7 +118,7 @@ func (l *loader) existing(ctx context.Context, id kv.LeaseID) (target, error) {
 }
 
 // presumed is like existing, but accepts a lease that the caller may not look up. Attaching a key does not need that right.
-func (l *loader) presumed(ctx context.Context, id kv.LeaseID) (target, error) {
+func (l *Loader) presumed(ctx context.Context, id kv.LeaseID) (target, error) {
 	found, err := l.existing(ctx, id)
 	if errors.Is(err, kv.ErrPermissionDenied) {
 		return target{id: id}, nil
@@ -130,8 +128,8 @@ func (l *loader) presumed(ctx context.Context, id kv.LeaseID) (target, error) {
 
 // choose finds or creates the lease for r. Clusters choose their IDs independently, so a key shares an existing lease
 // only if it is from this cluster, or has that lease already.
-func (l *loader) choose(ctx context.Context, p *pageLease, r record) (err error) {
-	if l.ifAbsent {
+func (l *Loader) choose(ctx context.Context, p *pageLease, r Record) (err error) {
+	if l.IfAbsent {
 		p.id, p.needless = l.attached(ctx, p.keys, r)
 		if p.needless {
 			return nil
@@ -145,7 +143,7 @@ func (l *loader) choose(ctx context.Context, p *pageLease, r record) (err error)
 	if !errors.Is(err, kv.ErrConflict) {
 		return err
 	}
-	if id, _ := l.attached(ctx, p.keys, r); id != 0 || l.related || (r.origin != "" && r.origin == l.cluster) {
+	if id, _ := l.attached(ctx, p.keys, r); id != 0 || l.Related || (r.origin != "" && r.origin == l.Cluster) {
 		p.target, err = l.presumed(ctx, cmp.Or(id, r.lease))
 		return err
 	}
@@ -161,10 +159,10 @@ const keysRead = 32
 
 // attached returns r's lease or its substitute if one of the keys has it in the cluster. It also
 // reports whether all keys are known to exist. A key that the caller cannot read counts as absent.
-func (l *loader) attached(ctx context.Context, keys []string, r record) (id kv.LeaseID, allExist bool) {
+func (l *Loader) attached(ctx context.Context, keys []string, r Record) (id kv.LeaseID, allExist bool) {
 	found := 0
 	for _, key := range keys[:min(len(keys), keysRead)] {
-		item, err := l.db.Get(ctx, key)
+		item, err := l.DB.Get(ctx, key)
 		switch {
 		case errors.Is(err, kv.ErrNotFound):
 		case err != nil:
@@ -180,14 +178,14 @@ func (l *loader) attached(ctx context.Context, keys []string, r record) (id kv.L
 
 // substitute returns the ID for r's lease if an unrelated lease has the original one. It is not random, so that a repeated
 // import recognizes it. It is as easy to guess as the original, so it has the same verbs.DrawnBit.
-func (r record) substitute() kv.LeaseID {
+func (r Record) substitute() kv.LeaseID {
 	sum := sha256.Sum256(binary.BigEndian.AppendUint64([]byte(r.origin), uint64(r.lease)))
 	id := kv.LeaseID(binary.BigEndian.Uint64(sum[:])&math.MaxInt64) | 1
 	return id&^verbs.DrawnBit | r.lease&verbs.DrawnBit
 }
 
 // create creates r's lease with the given ID. Where it cannot recreate the lease of a TTL, it grants one for the time that is left.
-func (l *loader) create(ctx context.Context, r record, id kv.LeaseID) (target, error) {
+func (l *Loader) create(ctx context.Context, r Record, id kv.LeaseID) (target, error) {
 	asked := time.Since(l.leases.began)
 	var whyGranted string
 	switch grantOnly := l.leases.grantOnly.Load(); {
@@ -197,7 +195,7 @@ func (l *loader) create(ctx context.Context, r record, id kv.LeaseID) (target, e
 		whyGranted = *grantOnly
 	case r.kind == leasemove.Own:
 		left := min(r.ttl, r.wholeTTL)
-		_, err := l.db.Grant(ctx, r.wholeTTL, kv.WithLeaseID(id), leasemove.Recreate{Remaining: left})
+		_, err := l.DB.Grant(ctx, r.wholeTTL, kv.WithLeaseID(id), leasemove.Recreate{Remaining: left})
 		switch {
 		case errors.Is(err, kv.ErrUpgradeNeeded):
 			whyGranted = `the cluster's format is below 5, which "replkv upgrade" changes`
@@ -211,10 +209,10 @@ func (l *loader) create(ctx context.Context, r record, id kv.LeaseID) (target, e
 			l.leases.grantOnly.Store(&whyGranted)
 		}
 	}
-	_, err := l.db.Grant(ctx, r.ttl, kv.WithLeaseID(id))
+	_, err := l.DB.Grant(ctx, r.ttl, kv.WithLeaseID(id))
 	if err == nil && whyGranted != "" {
 		l.leases.notice.Do(func() {
-			fmt.Fprintf(l.leases.notes, "replkv: %s. So these keys get leases from Grant: downtime does not count for them, and a keep-alive gives only the time that was left\n", whyGranted)
+			fmt.Fprintf(l.Notes, "replkv: %s. So these keys get leases from Grant: downtime does not count for them, and a keep-alive gives only the time that was left\n", whyGranted)
 		})
 	}
 	return target{id: id, until: asked + r.ttl, left: r.ttl}, err
@@ -222,7 +220,7 @@ func (l *loader) create(ctx context.Context, r record, id kv.LeaseID) (target, e
 
 // lost handles a lease that the write of r has not found. The lease of a TTL also ends when its last key leaves, which the
 // load itself can cause by overwriting that key. So if its time is not over, lost recreates it, once for a record.
-func (l *loader) lost(ctx context.Context, p *pageLease, r record) error {
+func (l *Loader) lost(ctx context.Context, p *pageLease, r Record) error {
 	left := p.until - time.Since(l.leases.began)
 	if r.kind != leasemove.Own || left <= 0 || p.revivedFor == r.String() {
 		p.ended = true
@@ -237,7 +235,7 @@ func (l *loader) lost(ctx context.Context, p *pageLease, r record) error {
 }
 
 // findEnded marks the leases that have expired since they were prepared. Otherwise each would cost a refused batch.
-func (l *loader) findEnded(ctx context.Context, leases map[kv.LeaseID]*pageLease) {
+func (l *Loader) findEnded(ctx context.Context, leases map[kv.LeaseID]*pageLease) {
 	var due []*pageLease
 	for _, p := range leases {
 		if p.id != 0 && !p.ended && p.until <= time.Since(l.leases.began) {

@@ -1,46 +1,29 @@
-package main
+package records
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"iter"
 	"slices"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/leasemove"
+	"github.com/replkv/replkv/internal/base/quote"
 	"github.com/replkv/replkv/internal/upkeep/inventory"
 	"github.com/replkv/replkv/kv"
 )
 
-// record is a key that copy or import writes.
-type record struct {
-	key      string
-	value    []byte
-	lease    kv.LeaseID
-	origin   string        // the cluster that has granted the lease; "" if that is not known
-	ttl      time.Duration // what is left of it; 0 if that is not known
-	wholeTTL time.Duration // what a keep-alive gives
-	kind     leasemove.Kind
-	line     int64 // of the input; 0 if it has no lines
-}
-
-func (r record) String() string {
-	if r.line > 0 {
-		return fmt.Sprintf("line %d", r.line)
-	}
-	return "key " + line(fmt.Sprintf("%.100s", r.key))
-}
-
-// loadCounts is the outcome of copy and import.
-type loadCounts struct {
+// Counts is the outcome of copy and import.
+type Counts struct {
 	Written int64 `json:"written"`
 	Existed int64 `json:"existed"` // left alone because of --if-absent
 	Expired int64 `json:"expired"` // left out because their lease has ended
 }
 
-func (c loadCounts) String() string {
+// String returns the summary that the commands print.
+func (c Counts) String() string {
 	text := fmt.Sprintf("%d keys written", c.Written)
 	if c.Existed > 0 {
 		text += fmt.Sprintf(", %d left alone because they exist", c.Existed)
@@ -51,19 +34,26 @@ func (c loadCounts) String() string {
 	return text
 }
 
-// loader writes records to a cluster.
-type loader struct {
-	db interface {
+// Loader writes records to a cluster. Set DB and Notes, call Load once, and then call Warn.
+type Loader struct {
+	DB interface {
 		kv.KV
 		kv.Lessor
 	}
-	cluster  string // see record.origin
-	related  bool   // the input may be from an ancestor of the cluster, whose leases it has inherited
-	ifAbsent bool
-	counts   loadCounts
-	touched  inventory.Touches
-	leases   loadedLeases
-	drift    drift
+	// Cluster identifies DB's cluster, if that is known. A record from the same cluster may join
+	// a lease that exists.
+	Cluster string
+	// Related means that the input may be from an ancestor of the cluster, whose leases the
+	// cluster has inherited.
+	Related  bool
+	IfAbsent bool         // leave keys alone that exist
+	Notes    io.Writer    // receives notices for the user
+	Progress func(Counts) // called after each page of records; may be nil
+
+	counts  Counts
+	touched inventory.Touches
+	leases  loadedLeases
+	drift   drift
 }
 
 // A page of records is written while the next one is read.
@@ -75,12 +65,12 @@ const (
 )
 
 type page struct {
-	records []record
+	records []Record
 	err     error // of the record after them
 }
 
 // readPages sends the records to pages, and closes it. It stops early if ctx is done.
-func readPages(ctx context.Context, records iter.Seq2[record, error], pages chan<- page) {
+func readPages(ctx context.Context, records iter.Seq2[Record, error], pages chan<- page) {
 	defer close(pages)
 	var p page
 	send := func() bool {
@@ -98,7 +88,7 @@ func readPages(ctx context.Context, records iter.Seq2[record, error], pages chan
 		if err != nil {
 			break
 		}
-		p.records, bytes = append(p.records, r), bytes+len(r.key)+len(r.value)
+		p.records, bytes = append(p.records, r), bytes+len(r.Key)+len(r.Value)
 		if r.lease != 0 {
 			leases[r.lease] = true
 		}
@@ -113,50 +103,58 @@ func readPages(ctx context.Context, records iter.Seq2[record, error], pages chan
 	send()
 }
 
-// load writes all records, and prints the outcome.
-func (a *app) load(ctx context.Context, what string, l *loader, records iter.Seq2[record, error]) (err error) {
-	l.leases = loadedLeases{began: time.Now(), notes: a.err}
+// Load writes the records in order, and stops at the first error. If ctx is done, Load may also
+// stop early without an error, so the caller must check ctx.
+func (l *Loader) Load(ctx context.Context, records iter.Seq2[Record, error]) error {
+	l.leases = loadedLeases{began: time.Now()}
 	defer l.leases.targets.close()
 	reading, cancel := context.WithCancel(ctx)
 	defer cancel()
-	pages, shown := make(chan page), a.progress(what, 0)
+	pages := make(chan page)
 	go readPages(reading, records, pages)
 	started := false
 	for p := range pages {
-		if err = l.write(ctx, p.records); err == nil && p.err != nil {
-			err = p.err
-			if started || len(p.records) > 0 {
-				err = fmt.Errorf("%w; everything before that is done", err)
-			}
+		if err := l.write(ctx, p.records); err != nil {
+			return err
 		}
-		if err != nil {
-			break
+		if p.err != nil {
+			if started || len(p.records) > 0 {
+				return fmt.Errorf("%w; everything before that is done", p.err)
+			}
+			return p.err
 		}
 		started = true
-		shown.show(l.counts.String)
+		if l.Progress != nil {
+			l.Progress(l.counts)
+		}
 	}
-	shown.done()
-	l.drift.warn(a.err)
+	return nil
+}
+
+// Counts returns what Load has done, also after an error.
+func (l *Loader) Counts() Counts { return l.counts }
+
+// Warn reports on Notes which keys have not got the time of their record, and which tables have
+// indexes that Load has bypassed.
+func (l *Loader) Warn(ctx context.Context) {
+	l.drift.warn(l.Notes)
 	if l.counts.Written > 0 {
-		a.warnOfIndexes(ctx, l.db, &l.touched)
+		WarnOfIndexes(ctx, l.DB, &l.touched, l.Notes)
 	}
-	err = cmp.Or(err, context.Cause(ctx))
-	switch {
-	case err != nil && (l.counts.Written > 0 || errors.Is(err, kv.ErrOutcomeUnknown)):
-		return partial{fmt.Errorf("%w (%v)", err, l.counts)}
-	case err != nil:
-		return err
-	case a.json:
-		return a.printJSON(l.counts)
+}
+
+// WarnOfIndexes names the tables whose indexes a command has bypassed. It says nothing if it may not read their lists.
+func WarnOfIndexes(ctx context.Context, db kv.KV, touched *inventory.Touches, notes io.Writer) {
+	tables, _ := touched.Tables(ctx, db)
+	for _, table := range tables {
+		fmt.Fprintf(notes, "warning: table %s has indexes, which this command does not maintain: call Rebuild in the application\n", quote.Line(table))
 	}
-	_, err = fmt.Fprintln(a.out, l.counts)
-	return err
 }
 
 // write writes a page.
-func (l *loader) write(ctx context.Context, records []record) error {
+func (l *Loader) write(ctx context.Context, records []Record) error {
 	leases, usable, failed := l.prepareLeases(ctx, records)
-	records = slices.DeleteFunc(records[:usable], func(r record) bool { return r.lease != 0 && leases[r.lease].needless })
+	records = slices.DeleteFunc(records[:usable], func(r Record) bool { return r.lease != 0 && leases[r.lease].needless })
 	l.counts.Existed += int64(usable - len(records))
 	records, err := l.renew(ctx, records, leases)
 	if err != nil {
@@ -175,10 +173,10 @@ func (l *loader) write(ctx context.Context, records []record) error {
 }
 
 // sendAll writes the records. A lease may end at any moment, and then its keys are left out.
-func (l *loader) sendAll(ctx context.Context, records []record, leases map[kv.LeaseID]*pageLease) error {
+func (l *Loader) sendAll(ctx context.Context, records []Record, leases map[kv.LeaseID]*pageLease) error {
 	for {
 		n := len(records)
-		records = slices.DeleteFunc(records, func(r record) bool { return r.lease != 0 && leases[r.lease].ended })
+		records = slices.DeleteFunc(records, func(r Record) bool { return r.lease != 0 && leases[r.lease].ended })
 		l.counts.Expired += int64(n - len(records))
 		passed, err := l.send(ctx, records, leases)
 		stopped, ok := errors.AsType[*kv.BulkError](err)
@@ -193,7 +191,7 @@ func (l *loader) sendAll(ctx context.Context, records []record, leases map[kv.Le
 			return err
 		}
 		l.findEnded(ctx, leases)
-		var left []record
+		var left []Record
 		for _, w := range stopped.NotWritten {
 			left = append(left, records[w.Number])
 		}
@@ -202,8 +200,8 @@ func (l *loader) sendAll(ctx context.Context, records []record, leases map[kv.Le
 }
 
 // send returns how many records it has passed to the bulk writer.
-func (l *loader) send(ctx context.Context, records []record, leases map[kv.LeaseID]*pageLease) (passed int, err error) {
-	w := kv.NewBulkWriter(ctx, l.db)
+func (l *Loader) send(ctx context.Context, records []Record, leases map[kv.LeaseID]*pageLease) (passed int, err error) {
+	w := kv.NewBulkWriter(ctx, l.DB)
 	defer func() {
 		l.counts.Written += w.Counts().Written
 		l.counts.Existed += w.Counts().Skipped
@@ -211,8 +209,8 @@ func (l *loader) send(ctx context.Context, records []record, leases map[kv.Lease
 	var opts []kv.SetOption
 	for i, r := range records {
 		opts = opts[:0]
-		l.touched.Add(r.key)
-		if l.ifAbsent {
+		l.touched.Add(r.Key)
+		if l.IfAbsent {
 			opts = append(opts, kv.IfAbsent())
 		}
 		if r.lease != 0 {
@@ -220,14 +218,14 @@ func (l *loader) send(ctx context.Context, records []record, leases map[kv.Lease
 		} else if r.ttl != 0 {
 			opts = append(opts, kv.TTL(r.ttl))
 		}
-		if err := w.Set(r.key, r.value, opts...); err != nil {
+		if err := w.Set(r.Key, r.Value, opts...); err != nil {
 			return i + 1, err
 		}
 	}
 	return len(records), w.Flush()
 }
 
-func explainStop(stopped *kv.BulkError, records []record) error {
+func explainStop(stopped *kv.BulkError, records []Record) error {
 	undone := slices.Concat(stopped.NotWritten, stopped.Unknown)
 	if stopped.Refused != nil {
 		return fmt.Errorf("%v: %w; everything before that is done", records[stopped.Refused.Number], stopped.Err)

@@ -1,4 +1,4 @@
-package main
+package records
 
 import (
 	"bufio"
@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/cli"
 )
 
 // foreignReader reads the JSON of Consul or etcdctl. It holds one entry at a time, because etcdctl prints all keys on one line.
@@ -18,10 +19,10 @@ import (
 // of mvccpb.KeyValue without their empty fields. Several outputs may follow each other. jq may have
 // unwrapped their entries, or collected the outputs in an array.
 type foreignReader struct {
-	format importFormat
+	format Format
 	limit  io.LimitedReader // renewed for each entry
 	json   *json.Decoder
-	yield  func(record, error) bool
+	yield  func(Record, error) bool
 	depth  int // how many arrays are open around the next object
 
 	entries, values int64 // values counts those that are not empty
@@ -54,8 +55,8 @@ func (s someKeys) String() string {
 var errNoMoreWanted = errors.New("the caller has stopped reading")
 
 // readForeign reads the export of another store. It reports on notes what the import loses.
-func readForeign(in io.Reader, format importFormat, notes io.Writer) iter.Seq2[record, error] {
-	return func(yield func(record, error) bool) {
+func readForeign(in io.Reader, format Format, notes io.Writer) iter.Seq2[Record, error] {
+	return func(yield func(Record, error) bool) {
 		text := bufio.NewReader(fromUTF16(in))
 		if mark, _ := text.Peek(3); string(mark) == "\uFEFF" {
 			text.Discard(len(mark))
@@ -69,7 +70,7 @@ func readForeign(in io.Reader, format importFormat, notes io.Writer) iter.Seq2[r
 		}
 		f.warn(notes)
 		if err != nil {
-			yield(record{}, f.explain(err))
+			yield(Record{}, f.explain(err))
 		}
 	}
 }
@@ -144,17 +145,17 @@ func (f *foreignReader) object() error {
 	case fields.has("kvs"):
 		f.incomplete = f.incomplete || fields.isSet("more")
 		return nil
-	case f.format != formatEtcd || !fields.has("header") || len(fields.except("header", "count", "more")) > 0:
+	case f.format != FormatEtcd || !fields.has("header") || len(fields.except("header", "count", "more")) > 0:
 		return f.emit(fields)
 	case fields.isSet("count"):
-		return badUsage("the input only counts keys; run etcdctl get without --count-only")
+		return cli.BadUsage("the input only counts keys; run etcdctl get without --count-only")
 	}
 	return nil // no key has matched
 }
 
 func (f *foreignReader) kvs() error {
-	if f.format != formatEtcd {
-		return formatEtcd.needed()
+	if f.format != FormatEtcd {
+		return FormatEtcd.needed()
 	}
 	token, err := f.json.Token()
 	if err != nil || token == nil {
@@ -167,9 +168,9 @@ func (f *foreignReader) kvs() error {
 }
 
 // foreignFields are those of an entry. Consul's include what its HTTP API adds.
-var foreignFields = map[importFormat][]string{
-	formatConsul: {"key", "value", "flags", "namespace", "partition", "session", "createindex", "modifyindex", "lockindex"},
-	formatEtcd:   {"key", "value", "lease", "create_revision", "mod_revision", "version"},
+var foreignFields = map[Format][]string{
+	FormatConsul: {"key", "value", "flags", "namespace", "partition", "session", "createindex", "modifyindex", "lockindex"},
+	FormatEtcd:   {"key", "value", "lease", "create_revision", "mod_revision", "version"},
 }
 
 func (f *foreignReader) emit(entry jsonFields) error {
@@ -184,19 +185,19 @@ func (f *foreignReader) emit(entry jsonFields) error {
 		}
 	}
 	if f.entries > 0 && scope != f.scope {
-		return badUsage("%v is from another namespace or partition than the keys before it, and could overwrite one; export each namespace on its own", r)
+		return cli.BadUsage("%v is from another namespace or partition than the keys before it, and could overwrite one; export each namespace on its own", r)
 	}
 	f.scope = scope
 	f.entries++
 	f.limit.N = maxLineBytes
-	if len(r.value) > 0 {
+	if len(r.Value) > 0 {
 		f.values++
 	}
 	if entry.isSet("flags") {
-		f.flagged.add(r.key)
+		f.flagged.add(r.Key)
 	}
 	if entry.isSet("lease") || entry.isSet("session") {
-		f.leased.add(r.key)
+		f.leased.add(r.Key)
 	}
 	for _, name := range entry.except(foreignFields[f.format]...) {
 		f.extra.once(name, "in entry", f.entries)
@@ -207,46 +208,46 @@ func (f *foreignReader) emit(entry jsonFields) error {
 	return nil
 }
 
-func (f *foreignReader) parse(entry jsonFields) (r record, err error) {
+func (f *foreignReader) parse(entry jsonFields) (r Record, err error) {
 	if format := entry.format(); format != "" && format != f.format {
 		return r, format.needed()
 	}
 	var key []byte
-	if f.format == formatEtcd {
+	if f.format == FormatEtcd {
 		key, err = entry.base64("key")
-		r.key = string(key)
+		r.Key = string(key)
 	} else {
-		r.key, err = entry.text("key")
+		r.Key, err = entry.text("key")
 	}
 	switch {
 	case err != nil:
-		return r, badUsage("%v", err)
-	case r.key == "":
+		return r, cli.BadUsage("%v", err)
+	case r.Key == "":
 		return r, f.notTheFormat("it has no key")
-	case f.format == formatConsul && !entry.has("value"):
+	case f.format == FormatConsul && !entry.has("value"):
 		// Consul stores an empty value. But a misspelled field must not erase the key's value.
 		if unknown := entry.except(foreignFields[f.format]...); len(unknown) > 0 {
 			return r, f.notTheFormat(fmt.Sprintf("it has no value, but the unknown field %.100q", unknown[0]))
 		}
 	}
-	r.value, err = entry.base64("value")
+	r.Value, err = entry.base64("value")
 	if err != nil {
-		return r, badUsage("%v: %v", r, err)
+		return r, cli.BadUsage("%v: %v", r, err)
 	}
 	return r, nil
 }
 
 func (f *foreignReader) notTheFormat(why string) error {
-	return badUsage("%s; --format %s reads the output of %q", why, f.format, f.format.source())
+	return cli.BadUsage("%s; --format %s reads the output of %q", why, f.format, f.format.source())
 }
 
 // explain words an error of package json for the user, and adds the place.
 func (f *foreignReader) explain(err error) error {
 	switch {
 	case f.limit.N == 0:
-		err = badUsage("it is longer than %s", input.FormatBytes(maxLineBytes))
+		err = cli.BadUsage("it is longer than %s", input.FormatBytes(maxLineBytes))
 	case err == io.EOF, err == io.ErrUnexpectedEOF:
-		err = badUsage("the input ends too early; check that the export has succeeded")
+		err = cli.BadUsage("the input ends too early; check that the export has succeeded")
 	case errors.As(err, new(*json.SyntaxError)):
 		err = f.notTheFormat("it is not JSON: " + err.Error())
 	case errors.As(err, new(*json.UnmarshalTypeError)):
@@ -265,7 +266,7 @@ func (f *foreignReader) warn(notes io.Writer) {
 	if f.incomplete {
 		fmt.Fprintln(notes, "replkv: etcd has more keys than the input; run etcdctl get without --limit")
 	}
-	if f.format == formatEtcd && f.entries > 0 && f.values == 0 {
+	if f.format == FormatEtcd && f.entries > 0 && f.values == 0 {
 		fmt.Fprintln(notes, "replkv: all values are empty; if that is wrong, run etcdctl get without --keys-only")
 	}
 }
