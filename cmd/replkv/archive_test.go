@@ -179,7 +179,7 @@ func TestProbesDuringRestore(t *testing.T) {
 			t.Fatal(err)
 		}
 		if res.Body.Close(); res.StatusCode != want {
-			t.Errorf("%s: %s", path, res.Status)
+			t.Errorf("GET %s = %s, want status %d", path, res.Status, want)
 		}
 	}
 	p.stop()
@@ -188,6 +188,6 @@ func TestProbesDuringRestore(t *testing.T) {
 func TestServeIgnoresTimelineOfRestore(t *testing.T) {
 	t.Setenv("REPLKV_TIMELINE", "a")
 	if cfg, err := (&serveOptions{archive: cli.Archiving{Settings: archive.Config{Timeline: "a"}}}).archiveConfig(); err != nil || cfg.Timeline != "" {
-		t.Errorf("%+v, %v", cfg, err)
+		t.Errorf("archiveConfig() = %+v, %v; want no Timeline", cfg, err)
 	}
 }

@@ -68,7 +68,7 @@ func TestConfigFile(t *testing.T) {
 	writeFile(t, "conf", "\ufeff; member a\r\nID: a # the first\r\nexport REPLKV_DIR='~/data'\r\ninsecure = yes\r\n--peers = [\"a=a:1\", \"b=b:1\"]\r\n")
 	cfg, err := configOf("--config", "conf")
 	if err != nil || cfg.Dir != filepath.FromSlash("/home/ann/data") || cfg.Peers != "a=a:1,b=b:1" || cfg.Addr != "a:1" {
-		t.Fatalf("got %+v, %v", cfg, err)
+		t.Fatalf("config = %+v, %v; want Dir /home/ann/data, Peers a=a:1,b=b:1 and Addr a:1", cfg, err)
 	}
 }
 
@@ -81,11 +81,11 @@ func TestMemberDoesNotMove(t *testing.T) {
 		_, err := configOf("--config", "conf")
 		_, advice, found := strings.Cut(fmt.Sprint(err), "move the data, or write ")
 		if !found {
-			t.Fatalf("%s: %v", literal, err)
+			t.Fatalf("error for dir = %s is %v, want advice to move the data or to write another path", literal, err)
 		}
 		writeFile(t, "conf", "dir = "+advice)
 		if cfg, err := configOf("--config", "conf"); err != nil || filepath.Clean(cfg.Dir) != filepath.Clean(literal) {
-			t.Errorf("%s: got %q, %v", advice, cfg.Dir, err)
+			t.Errorf("Dir after following the advice %s = %q, %v; want %q", advice, cfg.Dir, err, literal)
 		}
 	}
 

@@ -20,7 +20,7 @@ func TestEveryDurationAcceptsDays(t *testing.T) {
 			}
 			found++
 			if err := f.Value.Set("7d"); err != nil || f.Value.String() != "168h0m0s" {
-				t.Errorf("%s --%s 7d: got %s, %v", cmd.CommandPath(), f.Name, f.Value, err)
+				t.Errorf("%s --%s 7d = %s, %v; want 168h0m0s", cmd.CommandPath(), f.Name, f.Value, err)
 			}
 		})
 		for _, sub := range cmd.Commands() {
@@ -35,6 +35,6 @@ func TestEveryDurationAcceptsDays(t *testing.T) {
 func TestQuotaAcceptsWhatStatusPrints(t *testing.T) {
 	quota := new(app).serveCommand().Flags().Lookup("quota").Value
 	if err := quota.Set(input.FormatBytes(8 << 30)); err != nil || quota.String() != "8589934592" {
-		t.Fatalf("got %s, %v", quota, err)
+		t.Fatalf("--quota of 8 GiB = %s, %v; want 8589934592", quota, err)
 	}
 }

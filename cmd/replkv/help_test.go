@@ -26,7 +26,7 @@ func TestMissingArgumentsAreNamed(t *testing.T) {
 	var visit func(*cobra.Command)
 	visit = func(cmd *cobra.Command) {
 		if err := cmd.ValidateArgs(nil); err != nil && !strings.HasPrefix(err.Error(), "missing ") {
-			t.Errorf("%s: %v", cmd.CommandPath(), err)
+			t.Errorf("error of %s without arguments = %v, want it to name what is missing", cmd.CommandPath(), err)
 		}
 		for _, sub := range cmd.Commands() {
 			visit(sub)

@@ -82,7 +82,7 @@ func inOwnNetwork(t *testing.T) {
 	process.RunInOwnNetwork(t, func() []string {
 		example := filepath.Join(t.TempDir(), "three")
 		if out, err := exec.Command("go", "-C", "../..", "build", "-ldflags=-s -w", "-o", example, "./examples/three").CombinedOutput(); err != nil {
-			t.Fatalf("%v\n%s", err, out)
+			t.Fatalf("could not build examples/three: %v\n%s", err, out)
 		}
 		return []string{theExample + "=" + example}
 	})

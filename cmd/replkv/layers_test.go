@@ -33,7 +33,7 @@ func TestQueuesAndIndexes(t *testing.T) {
 		users := kv.IndexedTable[string]{Store: store, Prefix: "users/", Indexes: []kv.Index[string]{{Name: "word", Values: strings.Fields}}}
 		_, setErr := users.Set(ctx, "ann", "x y")
 		if id, err = q.Enqueue(ctx, "hello"); errors.Join(setErr, err) != nil {
-			t.Fatal(setErr, err)
+			t.Fatalf("error of Set = %v, of Enqueue = %v; want none", setErr, err)
 		}
 	}
 	q.Work(ctx, 1, func(context.Context, *queue.Job[string]) error { return errors.New("no\x1b server") })

@@ -45,14 +45,14 @@ func TestManualHasValidCommands(t *testing.T) {
 		for _, line := range lines {
 			words, _, err := input.Words(regexp.MustCompile(` +[|<>#].*`).ReplaceAllString(line, ""))
 			if err != nil {
-				t.Fatalf("%s: %s: %v", page, line, err)
+				t.Fatalf("%s: could not split %q into words: %v", page, line, err)
 			}
 			cmd, args, err := (&app{}).root().Find(words[1:])
 			if err == nil {
 				err = errors.Join(cmd.ParseFlags(args), cmd.ValidateArgs(cmd.Flags().Args()))
 			}
 			if err != nil || !cmd.HasParent() {
-				t.Errorf("%s: %s: %v", page, line, err)
+				t.Errorf("%s: %q is not a subcommand with valid flags and arguments: %v", page, line, err)
 			}
 		}
 	}
@@ -72,7 +72,7 @@ func TestManualsCommandsWork(t *testing.T) {
 		return
 	}
 	if out, err := exec.Command("ip", "link", "set", "lo", "up").CombinedOutput(); err != nil {
-		t.Fatal(err, string(out))
+		t.Fatalf("could not bring up the loopback interface: %v\n%s", err, out)
 	}
 	t.Setenv("REPLKV_SECRET", secret.Generate())
 	t.Setenv("REPLKV_ELECTION_TIMEOUT", "100ms")
@@ -98,7 +98,7 @@ func TestManualsCommandsWork(t *testing.T) {
 		cmd := exec.Command("bash", "-ec", fmt.Sprintf("replkv() { %s=1 %q \"$@\"; }\n%s", asCommand, self, line))
 		cmd.Dir = s.dir
 		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Errorf("%s: %v\n%s", line, err, out)
+			t.Errorf("the manual's command %q failed: %v\n%s", line, err, out)
 		}
 	}
 	for _, lines := range manualLines(t) {

@@ -33,7 +33,7 @@ func TestServeKeepsHistoryOfProgram(t *testing.T) {
 	for flags, keeps := range map[string]bool{"": true, " --id local": false, " --history 1h": false} {
 		p := s.serve("--dir data --addr 127.0.0.1:0" + flags)
 		if p.stop(); strings.Contains(p.Log.String(), "keeping all history") != keeps {
-			t.Errorf("with%s:\n%s", flags, &p.Log)
+			t.Errorf("serve%s logs that it keeps all history = %v, want %v:\n%s", flags, !keeps, keeps, &p.Log)
 		}
 	}
 }
@@ -61,7 +61,7 @@ func TestWordsForWrongSecretAndNumbers(t *testing.T) {
 	for _, line := range []string{"status --secret-file wrong", "check --secret-file wrong", "get k --secret-file wrong", "set k v --secret-file wrong", "get k --timeout 3s"} {
 		out := strings.TrimPrefix(s.run(exitNoQuorum, line), "replkv: ")
 		if !strings.HasPrefix(out, "cannot connect: give ") || strings.Contains(out, "Config.") || strings.Contains(out, "no leader") {
-			t.Errorf("%s: %s", line, out)
+			t.Errorf(`output of %s = %q, want "cannot connect: give ...", without "Config." or "no leader"`, line, out)
 		}
 	}
 
@@ -72,7 +72,7 @@ func TestWordsForWrongSecretAndNumbers(t *testing.T) {
 	for condition, warns := range map[string]bool{"> 19": true, "= 3": false, "< abc": false} {
 		cmd := command(t.Context(), "txn", "-e", s.endpoints, "--secret-file", filepath.Join(s.dir, "right"), "if value stock "+condition, "get stock", "else", "get stock")
 		if out, err := cmd.CombinedOutput(); err != nil || strings.Contains(string(out), "by its bytes") != warns {
-			t.Errorf("%s: %v: %s", condition, err, out)
+			t.Errorf("txn with %q = %q, %v; want success, with a warning about bytes: %v", condition, out, err, warns)
 		}
 	}
 }

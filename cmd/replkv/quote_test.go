@@ -30,7 +30,7 @@ func pasted(t *testing.T, command string) []string {
 	cmd.Dir = t.TempDir()
 	out, err := cmd.Output()
 	if err != nil {
-		t.Errorf("%s: %v", command, err)
+		t.Errorf("bash could not run the suggestion %s: %v", command, err)
 	}
 	return strings.Split(strings.TrimSuffix(string(out), "\x00"), "\x00")
 }
@@ -43,7 +43,7 @@ func parsed(t *testing.T, command string, flags ...string) (out []string) {
 		err = cmd.ParseFlags(args)
 	}
 	if err != nil {
-		t.Fatalf("%s: %v", command, err)
+		t.Fatalf("could not parse the suggestion %s: %v", command, err)
 	}
 	for _, name := range flags {
 		out = append(out, cmd.Flags().Lookup(name).Value.String())
@@ -104,7 +104,7 @@ func TestUsersText(t *testing.T) {
 		t.Helper()
 		out := raw(command, args...)
 		if out == "" || strings.ContainsFunc(out, func(r rune) bool { return unprintable(r) && r != '\n' && r != '\t' }) {
-			t.Errorf("%s %q: %q", command, args, out)
+			t.Errorf("output of %s %q = %q, want printable text that is not empty", command, args, out)
 		}
 		return out
 	}
@@ -154,7 +154,7 @@ func TestFilesAreForTheOwner(t *testing.T) {
 		}
 		s.run(0, command+" out")
 		if info, err := os.Stat(name); err != nil || info.Mode().Perm() != 0o600 {
-			t.Errorf("%s: %v, %v", command, info.Mode(), err)
+			t.Errorf("mode of the file from %s = %v, %v; want -rw-------", command, info.Mode(), err)
 		}
 	}
 }

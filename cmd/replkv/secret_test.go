@@ -54,7 +54,7 @@ func TestSecretOperatesAnEmbeddedStore(t *testing.T) {
 	call(t, exitFailed, "exists", "secret", file)
 	text, err := os.ReadFile(file)
 	if info, _ := os.Stat(file); err != nil || runtime.GOOS != "windows" && info.Mode().Perm() != 0o600 {
-		t.Fatal(info, err)
+		t.Fatalf("file of the secret = %+v, %v; want a readable file with mode 0600", info, err)
 	}
 	l, addr := listenLocally(t)
 	db := openStore(t, replkv.Config{Peers: "a=" + addr, Secret: string(text), Listener: l})

@@ -36,7 +36,7 @@ func TestExportFindsLeasesInPages(t *testing.T) {
 			n := 0
 			for item, err := range WithLeases(ctx, db.Scan(ctx, kv.All()), finder) {
 				if err != nil || item.Info.ID != item.Lease || item.Info.TTL != time.Hour || item.Info.Kind != leasemove.KindOf(item.Lease != shared) {
-					t.Fatalf("%+v, %v", item, err)
+					t.Fatalf("item = %+v, %v; want the ID and kind of its lease, and a TTL of 1h", item, err)
 				}
 				if n == 0 {
 					succeeds(t, db.Revoke(ctx, shared))

@@ -109,7 +109,7 @@ func TestImportIfAbsentLeavesNoEmptyLease(t *testing.T) {
 		succeeds(t, err)
 		importText(t, &Loader{DB: db, IfAbsent: true}, ttlLines(7, "a")+ttlLines(8, "b"), Counts{Written: 1, Existed: 1})
 		if all, err := db.Leases(t.Context()); len(all) != 1 || all[0].ID != 8 {
-			t.Errorf("%+v, %v", all, err)
+			t.Errorf("leases = %+v, %v; want only lease 8", all, err)
 		}
 	})
 }
@@ -133,13 +133,13 @@ func TestLeaseBetweenPages(t *testing.T) {
 		page(ttlLines(7, "b"))
 		page(ttlLines(7, "c"))
 		if got := leaseOfKey(t, db, "b"); got.ID != 7 || len(got.Keys) != 2 || (got.Remaining-40*time.Second).Abs() > time.Second {
-			t.Errorf("%+v", got)
+			t.Errorf("lease of b = %+v, want ID 7, 2 keys, about 40s left", got)
 		}
 		time.Sleep(45 * time.Second)
 		page(ttlLines(7, "d"))
 		page(ttlLines(7, "e"))
 		if l.counts != (Counts{Written: 4, Expired: 2}) {
-			t.Errorf("%+v", l.counts)
+			t.Errorf("counts = %+v, want 4 written and 2 expired", l.counts)
 		}
 	})
 }

@@ -61,7 +61,7 @@ func TestImportNamesExtraFieldsOnce(t *testing.T) {
 	var keys, notes strings.Builder
 	for r, err := range readRecords(strings.NewReader(text), &notes) {
 		if keys.WriteString(r.Key); err != nil || r.ttl != time.Minute {
-			t.Errorf("%+v, %v", r, err)
+			t.Errorf("record = %v with ttl %v, %v; want a ttl of 1m", r, r.ttl, err)
 		}
 	}
 	const want = `replkv: ignoring the field "owner", first seen on line 2
