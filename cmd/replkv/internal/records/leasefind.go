@@ -31,7 +31,7 @@ type LeasedItem struct {
 	Info leasemove.Info // its TTL is 0 if the item has no lease, or if the lease has ended
 }
 
-// The leases of this many items, or of items with this many bytes, are looked up together.
+// WithLeases looks up the leases of several items together, up to these limits.
 const (
 	findItems = 4096
 	FindBytes = 1 << 20
