@@ -24,7 +24,9 @@ import (
 // is live afterwards. It writes a new engine and then replaces CURRENT. Until then, the release that
 // wrote the old engine can still open the directory.
 func (s *Store) convertIfOld(name string) (string, error) {
-	fs, next, began := s.opts.FS, nextEngineName(name), time.Now()
+	fs := s.opts.FS
+	next := nextEngineName(name)
+	began := time.Now()
 	from := fs.PathJoin(s.dir, name)
 	old, err := format0.IsState(fs, from)
 	if err != nil {
@@ -178,7 +180,10 @@ func translate(old *format0.State, set func(key, value []byte) error, change fun
 		func() error {
 			return old.Changes(uint64(st.Compacted), uint64(st.Revision), func(c format0.Change, newest bool) error {
 				v := last.Next(c.Revision, uint64(st.Compacted))
-				v.Sub, v.Create, v.Number, v.Lease = c.Sub, c.Create, c.Version, c.Lease
+				v.Sub = c.Sub
+				v.Create = c.Create
+				v.Number = c.Version
+				v.Lease = c.Lease
 				last = v
 				if newest {
 					last = row.Version{}

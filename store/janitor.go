@@ -184,7 +184,9 @@ func (j *janitor) keepHistory() {
 
 // arrange takes a step of index.Arrange. It returns when to take the next one, or nil if that can wait for a round.
 func (j *janitor) arrange() <-chan time.Time {
-	began, before, stepped := time.Now(), j.s.State().Revision, false
+	began := time.Now()
+	before := j.s.State().Revision
+	stepped := false
 	brisk := before == j.arranged
 	j.arranged = before
 	err := j.with(j.ctx, func(ctx context.Context, e *database) (err error) {
@@ -228,7 +230,10 @@ func collect(ctx context.Context, e *database) error {
 func (j *janitor) round(ctx context.Context, e *database) error {
 	x, last := e.index, &j.last
 	if id := weak.Make(e); last.eng != id {
-		last.eng, last.compacted, last.flushed, last.flushedAt = id, e.Removing(), progress{}, time.Now()
+		last.eng = id
+		last.compacted = e.Removing()
+		last.flushed = progress{}
+		last.flushedAt = time.Now()
 	}
 	waited := last.compacted
 	last.compacted = x.Compacted()

@@ -118,7 +118,8 @@ func (l *Log) Tolerate(applied func() uint64) { l.applied = applied }
 func (l *Log) DropDamaged(keep uint64) error {
 	return l.write("DropDamaged", func() error {
 		l.mu.Lock()
-		first, last, intact := l.mu.first, l.mu.last, uint64(0)
+		first, last := l.mu.first, l.mu.last
+		var intact uint64
 		for _, s := range slices.Backward(l.mu.segments) {
 			if s.damage != nil {
 				break

@@ -96,8 +96,8 @@ var ofApply = []mutant{
 	{
 		name: "a key's version does not restart at 1 after a deletion",
 		file: "store/internal/row/version.go",
-		old:  "n.Create, n.Number, n.Lease = n.Mod, 1, lease",
-		new:  "n.Create, n.Number, n.Lease = n.Mod, 1+v.Mod/max(v.Mod, 1), lease",
+		old:  "n.Number = 1",
+		new:  "n.Number = 1+v.Mod/max(v.Mod, 1)",
 		by:   trial{why: `want created at|not linearizable`},
 	},
 }

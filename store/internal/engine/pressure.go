@@ -76,7 +76,8 @@ func (e *Engine) flatten() error {
 	overlap := func(t *pebble.SSTableInfo, from, to []byte) bool {
 		return bytes.Compare(t.Smallest.UserKey, to) <= 0 && bytes.Compare(from, t.Largest.UserKey) <= 0
 	}
-	heights, top, deepest := make([]int, len(tables)), 0, 0
+	heights := make([]int, len(tables))
+	var top, deepest int
 	for i, t := range tables {
 		depth := 0
 		heights[i] = 1

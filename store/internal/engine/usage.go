@@ -235,7 +235,9 @@ func (u *Usage) addChanges(levels [][]pebble.SSTableInfo, edge uint64, pinned pe
 			}
 			var c ChangeTable
 			c.First, c.Last = revisionsOf(t)
-			size, refs, held := int64(t.Size), valueRefs(&t.TableInfo), c.Last > edge || t.LargestSeqNum >= pinned
+			size := int64(t.Size)
+			refs := valueRefs(&t.TableInfo)
+			held := c.Last > edge || t.LargestSeqNum >= pinned
 			for _, r := range refs {
 				f := files[r.file]
 				files[r.file], size = valueFile{live: f.live + r.bytes, held: f.held || held}, size+r.bytes

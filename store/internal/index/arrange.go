@@ -131,9 +131,12 @@ func (x *Index) lasting(p *piece, watermark uint64) (_ bool, err error) {
 		return false, row.AsCorrupt(err)
 	}
 	defer func() { err = errors.Join(err, row.AsCorrupt(it.Close())) }()
-	newest, replaced, stride := 0, 0, (p.next-p.first)/longevitySamples
+	var newest, replaced int
+	stride := (p.next - p.first) / longevitySamples
 	var k []byte
-	for i, previous, ok := uint64(1), uint64(0), it.First(); ok && i <= longevitySamples; i++ {
+	var previous uint64
+	ok := it.First()
+	for i := uint64(1); ok && i <= longevitySamples; i++ {
 		k = append(k[:0], it.Key()...)
 		rev, key, err := row.SplitNumberKey(k)
 		if err != nil {
@@ -188,7 +191,8 @@ func bestMerge(sizes []int64, growth float64, fanIn int, limit int64) (from, to 
 				break
 			}
 			if g := float64(sum) / float64(largest); g > growth || (g == growth && from == to) {
-				from, to, growth = i, i+n+1, g
+				from, to = i, i+n+1
+				growth = g
 			}
 		}
 	}

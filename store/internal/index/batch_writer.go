@@ -84,7 +84,9 @@ func (w *batchWriter) commit() error {
 		return nil
 	}
 	b := w.b
-	w.b, w.rows, w.bytes = w.x.db.NewBatch(), 0, w.bytes+b.Len()
+	w.b = w.x.db.NewBatch()
+	w.rows = 0
+	w.bytes += b.Len()
 	if w.beforeCommit != nil {
 		if err := w.beforeCommit(b); err != nil {
 			return err

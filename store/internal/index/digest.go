@@ -121,7 +121,9 @@ func (c *digests) find(after uint64) (_ *Digest, through uint64) {
 func (c *digests) add(d *Digest, limit int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.list, c.byAge, c.bytes = slices.Insert(c.list, c.position(d), d), append(c.byAge, d), c.bytes+d.Size()
+	c.list = slices.Insert(c.list, c.position(d), d)
+	c.byAge = append(c.byAge, d)
+	c.bytes += d.Size()
 	if d.Size() > limit/2 {
 		if c.extraBytes == 0 {
 			time.AfterFunc(OversizeDigestTTL, func() {

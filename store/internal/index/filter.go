@@ -143,7 +143,13 @@ func (x *Index) rebuildFilter(rest func() error) error {
 	keys, err := x.estimateKeys()
 	f, rows := newBloomFilter(max(keys, x.sizes.rowsPerWrite), x.sizes.filter), 0
 	var before census
-	x.changeCensus(func(c *census) { before, c.next, c.created, c.deleted, c.exact = *c, f, 0, 0, true })
+	x.changeCensus(func(c *census) {
+		before = *c
+		c.next = f
+		c.created = 0
+		c.deleted = 0
+		c.exact = true
+	})
 	if err == nil {
 		err = x.scanAllKeys(0, rest, func(key []byte) {
 			f.add(filterHash(key))
@@ -154,10 +160,14 @@ func (x *Index) rebuildFilter(rest func() error) error {
 		c.next = nil
 		switch {
 		case err == nil:
-			c.filter, c.rows, c.filterReplaced = f, rows, true
+			c.filter = f
+			c.rows = rows
+			c.filterReplaced = true
 		case errors.Is(err, kv.ErrClosed):
 			// The store is closing. Restore the counters, so that the rebuild is still due after a restart.
-			c.created, c.deleted, c.exact = c.created+before.created, c.deleted+before.deleted, false
+			c.created += before.created
+			c.deleted += before.deleted
+			c.exact = false
 		default:
 			*c = census{}
 		}

@@ -63,7 +63,9 @@ func (l *gaps) first(s row.Span, reverse bool) (gap, bool) {
 func (l *gaps) add(g gap) {
 	known := 0
 	for o := l.tree.overlap(g.Span, false); o != nil; o = l.tree.overlap(g.Span, false) {
-		g.Lower, g.Upper, g.lastChange = min(g.Lower, o.Lower), max(g.Upper, o.Upper), max(g.lastChange, o.lastChange)
+		g.Lower = min(g.Lower, o.Lower)
+		g.Upper = max(g.Upper, o.Upper)
+		g.lastChange = max(g.lastChange, o.lastChange)
 		known += o.weight()
 		l.remove(o)
 	}

@@ -156,12 +156,18 @@ func (c *gcPlanner) next(compacted []piece, recent int64, files engine.Usage) (g
 	if !c.compacted {
 		mostProfitable.offer(nil, float64(files.Obsolete)/float64(files.Compactable+stepOverheadBytes))
 	}
-	live, garbage, uncertain, smallFiles := onDisk(recent), files.Obsolete, int64(0), 0
+	live := onDisk(recent)
+	garbage := files.Obsolete
+	var uncertain int64
+	smallFiles := 0
 	for i := range compacted {
 		p := &compacted[i]
 		likely, most := p.goneBytes()
 		kept, freed := onDisk(p.size()-likely), onDisk(likely)+p.wastedBytes
-		live, garbage, uncertain, smallFiles = live+kept, garbage+freed, uncertain+onDisk(most-likely), smallFiles+p.smallFiles
+		live += kept
+		garbage += freed
+		uncertain += onDisk(most - likely)
+		smallFiles += p.smallFiles
 		leastKnown.offer(p, float64(most-likely))
 		if !c.rewritten[p.first] {
 			mostProfitable.offer(p, float64(freed)/float64(kept+stepOverheadBytes))

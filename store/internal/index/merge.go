@@ -135,7 +135,9 @@ func (x *Index) copyRuns(pace *pacer, p *piece, old []row.Run, watermark uint64,
 	}
 	// Checking whether each change is obsolete costs as much as copying it, which a little garbage is not worth.
 	dropsObsolete := len(old) == 1 || p.gone > p.changes/16
-	m, into, w := x.merge, x.layout.Load().Merge.ID, x.newBatchWriter(pace)
+	m := x.merge
+	into := x.layout.Load().Merge.ID
+	w := x.newBatchWriter(pace)
 	var key, k []byte
 	w.beforeCommit = func(b *pebble.Batch) error {
 		if m.dropped > p.gone {
@@ -209,7 +211,11 @@ func (x *Index) endMerge(pace *pacer, p *piece, old []row.Run) error {
 	// they were copied.
 	s, needed := x.merge.kept, p.changes-p.gone
 	found := s.changes
-	s.first, s.settled, s.moved, s.unknown, s.changed = p.first, true, true, true, true
+	s.first = p.first
+	s.settled = true
+	s.moved = true
+	s.unknown = true
+	s.changed = true
 	s.changes, s.gone = max(found, needed), max(0, found-needed)
 	err := x.change(func(b *pebble.Batch) error {
 		x.mu.segments[x.mu.segments.at(p.first)] = s

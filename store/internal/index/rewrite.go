@@ -83,7 +83,9 @@ func (x *Index) rewrite(ctx context.Context, p *piece, watermark uint64) error {
 	if err != nil {
 		return err
 	}
-	kept.first, kept.settled, kept.changed = p.first, true, true
+	kept.first = p.first
+	kept.settled = true
+	kept.changed = true
 	return x.change(func(*pebble.Batch) error {
 		x.mu.segments[x.mu.segments.at(p.first)] = kept
 		return nil

@@ -212,7 +212,9 @@ func (x *Index) writeStep(end bool) (more bool, err error) {
 // until the next call. It searches backwards from position end of memory.changed, and returns where to continue. The caller
 // must hold x.writing and x.mu, and must write the rows.
 func (x *Index) takeRows(s row.Span, end int) (_ []keyRow, left int) {
-	rows, values, changed := x.rows[:0], x.values[:0], x.mu.changed
+	rows := x.rows[:0]
+	values := x.values[:0]
+	changed := x.mu.changed
 	for end = min(end, len(changed)); end > 0 && len(rows) < x.sizes.rowsPerWrite; end-- {
 		r := x.mu.young.record(changed[end-1])
 		if !s.Has(r.key()) {
@@ -230,7 +232,9 @@ func (x *Index) takeRows(s row.Span, end int) (_ []keyRow, left int) {
 		values = append(binary.AppendUvarint(values, r.mod()), r.encoded()...)
 		rows = append(rows, keyRow{values[from:middle], values[middle:]})
 	}
-	x.rows, x.values, x.mu.changed = rows, values, changed
+	x.rows = rows
+	x.values = values
+	x.mu.changed = changed
 	return rows, end
 }
 

@@ -57,7 +57,9 @@ func (x *Index) measureUnmoved(pace *pacer, p *piece, found *segment, watermark 
 	}
 	// Use random offsets, because evenly spaced bytes could all hit the same kind of change.
 	rng, stride := rand.New(rand.NewPCG(p.first, uint64(p.gone))), float64(found.size())/samplesPerSegment
-	taken, dead, next, passed := 0, 0, rng.Float64()*stride, 0.0
+	var taken, dead int
+	next := rng.Float64() * stride
+	passed := 0.0
 	for k, it := range row.Keys(x.db, lower, upper, &err) {
 		before := taken
 		for passed += float64(sizeOf(k, it) + rowBytes); taken < samplesPerSegment && next < passed; {

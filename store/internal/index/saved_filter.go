@@ -28,7 +28,9 @@ func (x *Index) MemoDue() bool {
 func (x *Index) AppendSavedFilter(b []byte, gaps bool) (_ []byte, ok bool) {
 	x.mu.Lock()
 	c, rev := &x.mu.census, x.mu.state.Revision
-	c.savedKeys, c.unsaved, c.filterReplaced = c.rows+c.created, 0, false
+	c.savedKeys = c.rows + c.created
+	c.unsaved = 0
+	c.filterReplaced = false
 	saved := *c
 	x.mu.Unlock()
 	if saved.filter == nil {
@@ -51,7 +53,9 @@ func (x *Index) MaxSavedFilterBytes() int { return x.sizes.filter + x.sizes.gaps
 // old or newer than the state, or if its filter is too large or much smaller than a rebuilt one would be.
 func (x *Index) LoadSavedFilter(body []byte, gaps bool) bool {
 	r := row.Reader{Rest: body}
-	rev, c, found := r.Uvarint(), readFilterState(&r), readGaps(&r)
+	rev := r.Uvarint()
+	c := readFilterState(&r)
+	found := readGaps(&r)
 	c.savedKeys = c.rows + c.created
 	size := c.filter.size()
 	if r.Short || size > x.sizes.filter+8 || size < filterBytes(c.filter.keys, x.sizes.filter)/2 || rev > uint64(x.mu.state.Revision) || x.addKeysChangedAfter(&c, rev) != nil {

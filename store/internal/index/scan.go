@@ -158,9 +158,11 @@ func (w *indexScan) visitRows(s row.Span, yield func([]byte, *row.Version) bool)
 		return true
 	}
 	w.it.SetBounds([]byte(s.Lower), []byte(s.Upper))
-	first, next, from, to := w.it.First, w.it.Next, s.Lower, s.Upper
+	first, next := w.it.First, w.it.Next
+	from, to := s.Lower, s.Upper
 	if w.Reverse {
-		first, next, from, to = w.it.Last, w.it.Prev, s.Upper, s.Lower
+		first, next = w.it.Last, w.it.Prev
+		from, to = s.Upper, s.Lower
 	}
 	var v row.Version
 	behind := []byte(from) // the bound between the keys that have been visited and the rest
@@ -229,7 +231,8 @@ func (w *indexScan) skipGap(g *gap, inside row.Span, yield func([]byte, *row.Ver
 			return *w.err == nil && w.visitRows(inside, yield)
 		}
 	}
-	near, far, cost := g.Lower, g.Upper, 0
+	near, far := g.Lower, g.Upper
+	cost := 0
 	if w.Reverse {
 		near, far = far, near
 	}
@@ -264,7 +267,9 @@ func (r *gapCandidate) extend(near, far []byte, since uint64, wasted int) {
 	if len(r.near) == 0 {
 		r.near = append(r.near, near...)
 	}
-	r.far, r.lastChange, r.wastedSteps = append(r.far[:0], far...), max(r.lastChange, since), r.wastedSteps+wasted
+	r.far = append(r.far[:0], far...)
+	r.lastChange = max(r.lastChange, since)
+	r.wastedSteps += wasted
 }
 
 // finishCandidate ends the scan's current range without live keys, and caches it as a gap if that saves enough work.

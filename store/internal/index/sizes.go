@@ -66,7 +66,9 @@ func (o *Options) sizes() sizes {
 		z.sortBytes = min(z.sortBytes, int(2*o.MemTableBytes))
 	}
 	if o.Step > 0 {
-		z.segmentBytes, z.waitingBytes, z.releaseBytes = int(4*o.Step), 2*o.Step, o.Step
+		z.segmentBytes = int(4 * o.Step)
+		z.waitingBytes = 2 * o.Step
+		z.releaseBytes = o.Step
 	}
 	more := max(0, int(o.LaterCacheBytes)/8-z.filter)
 	z.filter, z.memory = z.filter+more, cache/4*3-z.digests+more

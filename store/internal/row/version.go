@@ -58,7 +58,9 @@ func (v *Version) Next(rev, compacted uint64) Version {
 
 // Put completes n, a version returned by Next, for a put.
 func (v *Version) Put(n Version, lease uint64) Version {
-	n.Create, n.Number, n.Lease = n.Mod, 1, lease
+	n.Create = n.Mod
+	n.Number = 1
+	n.Lease = lease
 	if v.Live() {
 		n.Create, n.Number = v.Create, v.Number+1
 	}
