@@ -54,8 +54,8 @@ var ofReads = []mutant{
 	{
 		name: "a confirmation counts for the round in which it arrives",
 		file: "internal/member/consensus/confirm.go",
-		old:  "p.stamp, p.term, p.voter = stamp, term, voter",
-		new:  "p.stamp, p.term, p.voter = c.round, term, voter",
+		old:  "p.stamp = stamp",
+		new:  "p.stamp = c.round",
 		by:   trial{pkg: "internal/member/consensus", run: "^TestStaleConfirmIgnored$", why: `in round \d+: \d yes`},
 	},
 	{

@@ -56,7 +56,9 @@ func (r *decisionRound) handleRejection(longLeaderless bool) Step {
 	bootstrappedEarly := r.Search != ByList && r.Unconfirmed == "" && r.Lineage == [16]byte{}
 	v, by := q.decide(r.voters(), longLeaderless, bootstrappedEarly)
 	repeated := v == r.notes.lastOutcome
-	r.notes.lastOutcome, r.notes.polledAt, r.notes.Suspected = v, r.Now, v >= stopMistakenCluster
+	r.notes.lastOutcome = v
+	r.notes.polledAt = r.Now
+	r.notes.Suspected = v >= stopMistakenCluster
 	switch {
 	case v == remainMember && (q.AcceptedByLeader || r.Lineage == [16]byte{}):
 		return Step{Action: Trust}

@@ -10,7 +10,11 @@ import (
 
 // Encode adds c to a response. It also sets the fields that v0.1.0 reads instead of a grade.
 func (c *Condition) Encode(resp *peerpb.CompareResponse) {
-	resp.Grade, resp.Why, resp.Sources, resp.Dispute, resp.Repairing = uint32(c.Grade), Text(c.Why), c.Sources, Text(c.Dispute), c.Fetching
+	resp.Grade = uint32(c.Grade)
+	resp.Why = Text(c.Why)
+	resp.Sources = c.Sources
+	resp.Dispute = Text(c.Dispute)
+	resp.Repairing = c.Fetching
 	resp.Unfit, resp.Problem = !c.Grade.MaySend(), resp.Dispute
 	if c.Grade != DiskFull {
 		resp.Problem = cmp.Or(resp.Why, resp.Dispute)

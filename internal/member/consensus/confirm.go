@@ -46,7 +46,9 @@ type confirmPeer struct {
 }
 
 func (c *confirmer) init(node *Node) {
-	c.node, c.peers, c.acked = node, make(map[string]*confirmPeer), make(chan struct{})
+	c.node = node
+	c.peers = make(map[string]*confirmPeer)
+	c.acked = make(chan struct{})
 	c.askers = wait.NewPool(node.cfg.Ctx)
 }
 
@@ -227,7 +229,9 @@ func (c *confirmer) answer(p *confirmPeer, stamp, term uint64, voter bool) {
 	if stamp < p.stamp {
 		return
 	}
-	p.stamp, p.term, p.voter = stamp, term, voter
+	p.stamp = stamp
+	p.term = term
+	p.voter = voter
 	close(c.acked)
 	c.acked = make(chan struct{})
 }

@@ -111,7 +111,9 @@ func (d *distrust) check() {
 	id, addr, self := n.Leader()
 	follows := id != "" && id == string(leader) && !self
 	if term != d.watched || !follows {
-		d.watched, d.faultySince, d.wellSince = term, time.Time{}, time.Time{}
+		d.watched = term
+		d.faultySince = time.Time{}
+		d.wellSince = time.Time{}
 		d.term.Store(0)
 	}
 	if !follows {

@@ -72,7 +72,9 @@ func (n *Node) checkLeaderLog(ctx context.Context, term, prevIndex, prevTerm uin
 	if len(entries) == 0 || entries[0].Index > max(committed, st.Index) {
 		return nil
 	}
-	result, index, indexTerm := make(chan error, 1), st.Index, st.Term
+	result := make(chan error, 1)
+	index := st.Index
+	indexTerm := st.Term
 	n.cfg.Go(func() { result <- n.compareEntries(entries, n.knownCommitted(committed, index, indexTerm)) }) // a failed log ends the goroutine
 	select {
 	case err := <-result:

@@ -165,7 +165,9 @@ func (g *goneWatch) isGone(ctx context.Context, l Leader, e Election) bool {
 
 // awaitDelay follows the reports of the other followers, and returns true once this member should campaign.
 func (g *goneWatch) awaitDelay(ctx context.Context, leader string, own vacancy.Report) bool {
-	n, voters, began := g.node, g.node.Voters(), time.Now()
+	n := g.node
+	voters := g.node.Voters()
+	began := time.Now()
 	others := n.otherFollowers(voters, leader)
 	reports, latest := make(chan vacancy.Report), map[string]vacancy.Report{}
 	for _, v := range others {

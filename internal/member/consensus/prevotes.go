@@ -39,7 +39,10 @@ func (v *preVotes) contestLocked(term uint64, candidate *vacancy.Report) campaig
 	}
 	forgotten := !v.began.IsZero() && time.Since(v.began) > contestGraces*n.timing().Grace()
 	if term > v.term || forgotten {
-		v.term, v.began, v.backed, v.granted = term, time.Time{}, nil, false
+		v.term = term
+		v.began = time.Time{}
+		v.backed = nil
+		v.granted = false
 	}
 	c := campaign.Contest{Age: time.Since(v.began), Backed: v.backed, BackedFor: time.Since(v.backedAt), Candidate: candidate}
 	if candidate != nil {

@@ -26,5 +26,7 @@ func skipTrimmed(req *raft.AppendEntriesRequest, first uint64) {
 		return
 	}
 	skipped := first - req.PrevLogEntry
-	req.PrevLogEntry, req.PrevLogTerm, req.Entries = first, req.Entries[skipped-1].Term, req.Entries[skipped:]
+	req.PrevLogEntry = first
+	req.PrevLogTerm = req.Entries[skipped-1].Term
+	req.Entries = req.Entries[skipped:]
 }

@@ -24,7 +24,9 @@ func (d *Dir) facts() condition.Facts {
 		f.DiskFull = *why
 	}
 	if f.Refusal != nil {
-		f.HasPeers, f.Halted, f.Outvoted = d.HasPeers(), errors.Is(f.Refusal, store.ErrHalted), d.outvoted.Load()
+		f.HasPeers = d.HasPeers()
+		f.Halted = errors.Is(f.Refusal, store.ErrHalted)
+		f.Outvoted = d.outvoted.Load()
 	}
 	return f
 }

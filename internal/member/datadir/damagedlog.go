@@ -49,7 +49,9 @@ func (d *Dir) DropDamagedLog() error {
 // it, and other voters have its entries, it sets the log aside and begins an empty one. The floor then restores the
 // term and the vote.
 func (d *Dir) openUsableLog(floor *raftlog.Floor) (raftlog.Store, error) {
-	c, known, st := d.cfg, floor.State().Term, d.State.State()
+	c := d.cfg
+	known := floor.State().Term
+	st := d.State.State()
 	aside, err := c.named(damagedLogPrefix)
 	if err != nil {
 		return nil, err

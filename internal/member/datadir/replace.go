@@ -110,7 +110,10 @@ func (d *Dir) Replace(source string, config []byte, swap func() error) (err erro
 	d.RecordSummary()
 	d.outvoted.Store(false)
 	unrecorded := d.changeProvenance(func(p *provenance) {
-		p.Sources, p.Majority, p.copyOf, p.Copied = nil, nil, source, cmp.Or(p.Copied, time.Now().UnixMilli())
+		p.Sources = nil
+		p.Majority = nil
+		p.copyOf = source
+		p.Copied = cmp.Or(p.Copied, time.Now().UnixMilli())
 		p.addSources(c.ID, sources)
 	})
 	if grade == condition.Outvoted {

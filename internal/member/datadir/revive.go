@@ -45,7 +45,11 @@ func (d *Dir) FoundRestored(self kv.Member, fresh *store.Store, install func(*st
 			rand.Read(r.lineage[:])
 		}
 		r.cluster = clusterHash("replkv revived cluster id v1", d.cfg.Token, []kv.Member{self}, string(r.lineage[:]))
-		r.begun, r.founded, r.settled, r.since, r.refused = true, true, true, since, abandoned
+		r.begun = true
+		r.founded = true
+		r.settled = true
+		r.since = since
+		r.refused = abandoned
 	})
 	if err != nil {
 		return err

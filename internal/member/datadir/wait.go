@@ -27,7 +27,9 @@ func (d *Dir) Found(bootstrap func(raft.Configuration) error) error {
 //
 // The member may vote at once. The founding is named after its directory, so no other directory can have voted in its place.
 func (d *Dir) FoundPromised(voters []kv.Member, bootstrap func(raft.Configuration) error) error {
-	c, first, lineage := d.cfg, firstConfiguration(voters), d.Identity.Lineage()
+	c := d.cfg
+	first := firstConfiguration(voters)
+	lineage := d.Identity.Lineage()
 	if err := disk.WriteFile(c.FS, c.path(foundersName), raft.EncodeConfiguration(first)); err != nil {
 		return err
 	}
@@ -49,7 +51,11 @@ func (d *Dir) foundAs(cluster [16]byte, first raft.Configuration, settled bool, 
 		return err
 	}
 	return d.Identity.change(func(r *record) {
-		r.cluster, r.begun, r.since, r.founding, r.settled = cluster, true, 1, c.Founding, r.settled || settled
+		r.cluster = cluster
+		r.begun = true
+		r.since = 1
+		r.founding = c.Founding
+		r.settled = r.settled || settled
 	})
 }
 

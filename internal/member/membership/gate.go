@@ -28,7 +28,9 @@ func (t *gate) close() error {
 		return nil
 	}
 	t.g.standing.change(func(s *autopilot.Standing) {
-		s.Gate, s.NotReadyReason, s.FirstCheckDone = autopilot.GateClosed, "it has just joined", false
+		s.Gate = autopilot.GateClosed
+		s.NotReadyReason = "it has just joined"
+		s.FirstCheckDone = false
 	})
 	return t.record()
 }
@@ -96,7 +98,9 @@ func (t *gate) holds(ctx context.Context) string {
 	rows, answers := g.askRows(ctx, asked)
 	word := autopilot.LeaderReadinessReply{SendsResult: g.peers.Get(leader).Release.Format >= command.Format4}
 	if i := slices.IndexFunc(asked, func(m kv.Member) bool { return m.ID == leader }); i >= 0 {
-		word.Answered, word.HasResult, word.WhyNotReady = answers[i] != nil, answers[i].GetJudgesReadiness(), answers[i].GetHolds()
+		word.Answered = answers[i] != nil
+		word.HasResult = answers[i].GetJudgesReadiness()
+		word.WhyNotReady = answers[i].GetHolds()
 	}
 	return autopilot.WhyFollowerNotReady(word, rows, !self.Nonvoter, time.Since(s.Registered) < g.allows(timeouts.OldLeader))
 }
@@ -128,7 +132,9 @@ func (g *Group) askRows(ctx context.Context, members []kv.Member) (autopilot.Tab
 
 // Annotate adds to this member's condition what only the group knows, and hears a goodbye. to is the member that has asked.
 func (g *Group) Annotate(to string, req *peerpb.CompareRequest, resp *peerpb.CompareResponse) {
-	resp.Stopping, resp.AvoidsLeading, resp.Zone = g.standing.get().Stopping, g.cfg.AvoidLeading, g.cfg.Zone
+	resp.Stopping = g.standing.get().Stopping
+	resp.AvoidsLeading = g.cfg.AvoidLeading
+	resp.Zone = g.cfg.Zone
 	if req.GetStopping() && g.isMember(to) {
 		g.peers.Stops(to)
 		wait.Wake(g.stir)

@@ -100,7 +100,9 @@ func (g *Group) shutdownDelayNow(ctx context.Context, held bool) autopilot.Shutd
 	for i := range rows { // only the leader knows who refuses entries, so its objection stands while that is possible
 		rows[i].DiskFull = held && condition.Decode(answers[i]).Grade.NeedsRepair()
 		if rows[i].Gone && late && g.peers.Get(rows[i].ID).Err == nil { // it had no time to answer
-			rows[i].Gone, rows[i].DiskFull, rows[i].Stopping = false, true, g.peers.Get(rows[i].ID).Stopping
+			rows[i].Gone = false
+			rows[i].DiskFull = true
+			rows[i].Stopping = g.peers.Get(rows[i].ID).Stopping
 			rows[i].Healthy = rows[i].Healthy && (held || hurried) // silence alone makes no spare a successor
 		}
 	}

@@ -136,7 +136,8 @@ func isNew(answers []confirmation) bool {
 // directories decides the result of Group.Directories. recorded returns zero for a member that has not registered. An
 // archive knows its cluster by these IDs, so they must outlast the loss of a minority.
 func directories(self string, own [16]byte, table []kv.Member, recorded func(id string) [16]byte) [][16]byte {
-	ids, voters, known := [][16]byte{own}, 0, 0
+	ids := [][16]byte{own}
+	var voters, known int
 	for _, m := range table {
 		id := recorded(m.ID)
 		if id != ([16]byte{}) && !slices.Contains(ids, id) {

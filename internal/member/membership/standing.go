@@ -116,7 +116,10 @@ func (g *Group) recordRegistered() {
 // setOut records why the member is out of the cluster, or nil once it is in again. Either way, it must be confirmed anew.
 func (g *Group) setOut(why error) {
 	g.standing.change(func(s *autopilot.Standing) {
-		s.Out, s.Doubt, s.Registered, s.Unconfirmed = why, nil, time.Time{}, "it has joined again, and has not caught up yet"
+		s.Out = why
+		s.Doubt = nil
+		s.Registered = time.Time{}
+		s.Unconfirmed = "it has joined again, and has not caught up yet"
 	})
 	g.introduce()
 }

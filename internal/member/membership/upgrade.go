@@ -158,7 +158,9 @@ func (m *members) askAll(ctx context.Context, table kv.Membership) []confirmatio
 func (m *members) confirm(ctx context.Context, x kv.Member) confirmation {
 	g, c := m.g, confirmation{id: x.ID}
 	if x.ID == g.cfg.ID {
-		c.release, c.founder, c.founding = g.cfg.Release, g.cfg.Dir.Identity.Recorded().Since == 1, g.Founding()
+		c.release = g.cfg.Release
+		c.founder = g.cfg.Dir.Identity.Recorded().Since == 1
+		c.founding = g.Founding()
 		return c
 	}
 	if addr, ok := g.Resolve(x.ID); ok {
@@ -173,7 +175,9 @@ func (m *members) confirm(ctx context.Context, x kv.Member) confirmation {
 	default:
 		c.err = g.CheckPeer(who)
 	}
-	c.release, c.founder, c.founding = who.Release, who.Since == 1, resp.GetFounding()
+	c.release = who.Release
+	c.founder = who.Since == 1
+	c.founding = resp.GetFounding()
 	return c
 }
 

@@ -39,19 +39,29 @@ func (c *Config) replaceAfter() time.Duration {
 
 // rows returns what this member, as the leader, knows about the members in table.
 func (g *Group) rows(table kv.Membership) autopilot.Table {
-	out, now, manages := make(autopilot.Table, len(table.Members)), time.Now(), g.manages()
+	out := make(autopilot.Table, len(table.Members))
+	now := time.Now()
+	manages := g.manages()
 	for i, m := range table.Members {
 		known, _ := g.cfg.Dir.State.Member(m.ID)
 		r := &out[i]
 		*r = autopilot.Row{ID: m.ID, Voter: !m.Nonvoter, Spare: m.Nonvoter && known.Spare, ToBeVoter: known.Promote, Replaces: known.Replaces}
 		if m.ID == g.cfg.ID {
-			r.Self, r.Healthy, r.Zone, r.Stopping = true, true, g.cfg.Zone, g.standing.get().Stopping
+			r.Self = true
+			r.Healthy = true
+			r.Zone = g.cfg.Zone
+			r.Stopping = g.standing.get().Stopping
 			continue
 		}
 		p := g.peers.Get(m.ID)
-		r.Zone, r.Healthy, r.Stopping, r.Failing = p.Condition.Zone, p.Condition.Grade.MayBePromoted(), p.Stopping, p.Err != nil
+		r.Zone = p.Condition.Zone
+		r.Healthy = p.Condition.Grade.MayBePromoted()
+		r.Stopping = p.Stopping
+		r.Failing = p.Err != nil
 		r.DiskFull = p.Full
-		r.Unready, r.Behind, r.Gone = g.members.lacks(m.ID), !p.KeepsUp(now, g.patience()), p.Silent(now, g.allows(timeouts.Gone))
+		r.Unready = g.members.lacks(m.ID)
+		r.Behind = !p.KeepsUp(now, g.patience())
+		r.Gone = p.Silent(now, g.allows(timeouts.Gone))
 		r.Silent = r.Gone && p.Silent(now, g.cfg.ReplaceAfter)
 		if manages {
 			r.Silent = r.Gone && p.Unreached(now, g.settings.ReplaceAfter)

@@ -61,7 +61,9 @@ func (b *budget) measured(disk datadir.Supply, released int64, peers int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.tight.Store((disk.Total > 0 && disk.Free < disk.Reserve+ample) || b.limit.active.Load())
-	b.disk, b.seen, b.peers = disk, released, int64(peers)
+	b.disk = disk
+	b.seen = released
+	b.peers = int64(peers)
 	if disk.Free >= disk.Reserve {
 		b.deep = 0
 	}

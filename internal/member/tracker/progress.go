@@ -26,9 +26,13 @@ func (p *progress) advance(matched, last uint64, now time.Time, timeout time.Dur
 	if !p.KeepsUp(now, timeout) {
 		p.caughtUp = time.Time{}
 	}
-	p.Matched, p.Followed, p.Full = max(p.Matched, matched), now, false
+	p.Matched = max(p.Matched, matched)
+	p.Followed = now
+	p.Full = false
 	if p.Matched >= p.target {
-		p.current, p.target, p.aimed = p.aimed, last, now
+		p.current = p.aimed
+		p.target = last
+		p.aimed = now
 	}
 	if p.Matched >= last {
 		p.current = now

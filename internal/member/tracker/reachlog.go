@@ -44,7 +44,9 @@ func (n *Table) logReach(id string, x *Peer) {
 		if l.warned || !l.absence.IsZero() {
 			n.log.Info("peer reachable again", "peer", id)
 		}
-		l.warned, l.absence, l.excused = false, time.Time{}, time.Time{}
+		l.warned = false
+		l.absence = time.Time{}
+		l.excused = time.Time{}
 		return
 	case l.warned:
 		return

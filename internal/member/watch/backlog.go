@@ -104,7 +104,9 @@ func (b *backlog) advance(p *page) bool {
 	if len(p.rest) > 0 {
 		next, p.rest[0] = p.rest[0], kv.Change{}
 		size := sizeOf(&next)
-		p.rest, p.size, b.bytes = p.rest[1:], p.size-size, b.bytes-size
+		p.rest = p.rest[1:]
+		p.size -= size
+		b.bytes -= size
 		b.pages.MoveToFront(p.place)
 		if len(p.rest) == 0 {
 			b.removeLocked(p)
@@ -128,5 +130,7 @@ func (b *backlog) close(p *page) {
 func (b *backlog) removeLocked(p *page) {
 	b.pages.Remove(p.place)
 	b.bytes -= p.size
-	p.rest, p.size, p.place = nil, 0, nil
+	p.rest = nil
+	p.size = 0
+	p.place = nil
 }

@@ -64,7 +64,8 @@ func (w *Writer) tooLarge(name string, txn *kv.Txn) error {
 	case "DeleteRange":
 		return fmt.Errorf("%w; ClearRange deletes any number of keys, in several transactions", err)
 	case "Set", "Add":
-		format, keys, bytes := w.cfg.Dir.State.State().Format(), command.MaxLeaseKeys2, command.MaxLeaseKeyBytes2
+		format := w.cfg.Dir.State.State().Format()
+		keys, bytes := command.MaxLeaseKeys2, command.MaxLeaseKeyBytes2
 		if format < command.Format2 {
 			keys, bytes = store.MaxLeaseKeys, store.MaxLeaseKeyBytes
 		}
