@@ -94,7 +94,9 @@ func ParseMetadata(listed []archive.Object) Metadata {
 
 // WithRecords returns a copy of the metadata that also has the downloaded owner records of further timelines.
 func (meta Metadata) WithRecords(timelines []string, list []*OwnerRecord, damaged []string) Metadata {
-	meta.Loaded, meta.NewestRecord, meta.ConcurrentWriters = maps.Clone(meta.Loaded), maps.Clone(meta.NewestRecord), maps.Clone(meta.ConcurrentWriters)
+	meta.Loaded = maps.Clone(meta.Loaded)
+	meta.NewestRecord = maps.Clone(meta.NewestRecord)
+	meta.ConcurrentWriters = maps.Clone(meta.ConcurrentWriters)
 	meta.Records, meta.Damaged = slices.Concat(meta.Records, list), slices.Concat(meta.Damaged, damaged)
 	for _, name := range timelines {
 		meta.Loaded[name] = true

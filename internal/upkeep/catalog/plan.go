@@ -145,7 +145,9 @@ func PlanTime(t *TimelineObjects, at UnixNanos, entries EntryReader) (*Plan, err
 		}
 		consider := func(index uint64, time UnixNanos) {
 			if time <= at && index >= first && (time > best.at || (time == best.at && index > best.index)) {
-				best.in, best.index, best.at = s, index, time
+				best.in = s
+				best.index = index
+				best.at = time
 			}
 		}
 		for _, o := range slices.Concat(s.bases, s.chunks) {

@@ -155,7 +155,9 @@ func (e *PruneInput) neededObjects() map[string]bool {
 //
 // These timelines are pruned together, because a deleted timeline between two others would look like a fork.
 func (e *PruneInput) prunedTogether(tip *TimelineObjects) []*TimelineObjects {
-	meta, ancestors, child := e.Catalog.Metadata, []*TimelineObjects{tip}, tip.Name
+	meta := e.Catalog.Metadata
+	ancestors := []*TimelineObjects{tip}
+	child := tip.Name
 	for _, o := range meta.Ancestry(tip.Name) {
 		t := e.Catalog.Listed[o.Timeline]
 		unlisted := t == nil && !meta.Historical[o.Timeline]

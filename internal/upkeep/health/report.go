@@ -63,7 +63,9 @@ func (s *Survey) Report() *Report {
 	case len(table.GetMembers()) > 0:
 		s.clusterOf(table).report(r, table)
 	case sendsVerdict(table) && !table.GetAwaitsAdd():
-		r.Summary, r.Next, r.See = table.GetHealthReason(), table.GetHealthAdvice(), verdictOf(table).topic().Link()
+		r.Summary = table.GetHealthReason()
+		r.Next = table.GetHealthAdvice()
+		r.See = verdictOf(table).topic().Link()
 	default:
 		r.Summary = fmt.Sprintf("member %s has not joined a cluster yet", table.GetId())
 		r.Next = "on a member of the cluster, run: " + s.either(s.Suggest("member add", table.GetId(), table.GetAddress()), "etcdctl member add NAME --peer-urls URL")
@@ -132,9 +134,15 @@ func (c *cluster) report(r *Report, table *replkvv1.StatusResponse) {
 	// A leader that confirms reads may still be unable to commit or to apply writes.
 	acting := cmp.Or(leader, c.newest(func(res *replkvv1.StatusResponse) bool { return res.GetRole() == "leader" && c.follows(res.GetId()) }))
 	if v := verdictOf(acting); v.State == Unavailable {
-		r.Health, r.Summary, r.Next, r.See = ClusterNoQuorum, v.Reason+"; "+r.Summary, v.Advice, v.topic().Link()
+		r.Health = ClusterNoQuorum
+		r.Summary = v.Reason + "; " + r.Summary
+		r.Next = v.Advice
+		r.See = v.topic().Link()
 	} else if r.Health == ClusterHealthy && v.State != Healthy {
-		r.Health, r.Summary, r.Next, r.See = ClusterDegraded, v.Reason, v.Advice, v.topic().Link()
+		r.Health = ClusterDegraded
+		r.Summary = v.Reason
+		r.Next = v.Advice
+		r.See = v.topic().Link()
 	}
 	c.addArchive(r)
 	if len(c.rivals) > 0 {
@@ -160,7 +168,9 @@ func (r *Report) notServing(v Voters) {
 			voters = append(voters, m.absent)
 		}
 	}
-	r.Health, r.Electing, r.See = ClusterNoQuorum, v.HasQuorum(), topicOfOutage(voters).Link()
+	r.Health = ClusterNoQuorum
+	r.Electing = v.HasQuorum()
+	r.See = topicOfOutage(voters).Link()
 	r.Summary, r.Next = fmt.Sprintf("%v, %d are needed", v, v.Quorum()), forQuorum(voters, !r.Electing)
 	if r.Electing {
 		r.Summary = fmt.Sprintf("%v, but there is no leader", v)

@@ -41,7 +41,9 @@ type Row struct {
 }
 
 func (row *Row) problem(topic Topic, text, advice string, args ...any) {
-	row.topic, row.Problem, row.advice = topic, text, fmt.Sprintf(advice, args...)
+	row.topic = topic
+	row.Problem = text
+	row.advice = fmt.Sprintf(advice, args...)
 }
 
 // row describes a member. peer is nil if there is no information from the leader.
@@ -78,7 +80,9 @@ func (c *cluster) row(m *replkvv1.Member, peer *replkvv1.PeerState, r *Report) *
 	case own == nil:
 		c.down(row, peer)
 	case peer != nil && !heard:
-		row.Up, row.Role, row.absent = false, "cut off", c.absent(row, c.seenFault(row.ID), c.serves())
+		row.Up = false
+		row.Role = "cut off"
+		row.absent = c.absent(row, c.seenFault(row.ID), c.serves())
 		row.problem(cmp.Or(topicOfFault[row.absent.fault], TopicNetwork), "the leader cannot reach it: "+dial.ParseReason(peer.GetLastError()).Text, "%s", cmp.Or(c.seenFault(row.ID).advice(row.ID, row.Address),
 			fmt.Sprintf("check the network and the certificates between %s and %s", r.Leader, row.ID)))
 	default:
@@ -144,7 +148,9 @@ func (c *cluster) down(row *Row, peer *replkvv1.PeerState) {
 	if own == "" && seen != "" {
 		text = seen.text() + ": " + text
 	}
-	row.Up, row.Role, row.absent = false, "down", c.absent(row, fault, c.serves())
+	row.Up = false
+	row.Role = "down"
+	row.absent = c.absent(row, fault, c.serves())
 	switch {
 	case c.managed() && peer.GetSpare() && fault == "":
 		row.Problem = "it will be removed unless it returns: " + text

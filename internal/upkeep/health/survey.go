@@ -94,7 +94,8 @@ func (s *Survey) clusterOf(table *replkvv1.StatusResponse) *cluster {
 	c := &cluster{Survey: *s, strangers: map[string]Fault{}}
 	c.Answers = maps.Clone(s.Answers)
 	for _, res := range s.sorted() {
-		id, a, b := ClusterText(res.GetCluster()), res.GetLineage(), table.GetLineage()
+		id := ClusterText(res.GetCluster())
+		a, b := res.GetLineage(), table.GetLineage()
 		switch {
 		case id == ClusterText(table.GetCluster()) && (a == nil || b == nil || bytes.Equal(a, b)):
 			continue

@@ -107,8 +107,14 @@ type itemWalk struct {
 // and returns the last round with the members that were absent from any of them.
 func (c *comparer) compareItems(ctx context.Context, w *itemWalk) *round {
 	var absent []string
-	for from, unknown, items, majority := w.from, "", 0, true; ; {
-		began, revision, generation := time.Now(), c.cfg.Dir.State.State().Revision, c.cfg.FSM.Generation()
+	var unknown string
+	var items int
+	majority := true
+	from := w.from
+	for {
+		began := time.Now()
+		revision := c.cfg.Dir.State.State().Revision
+		generation := c.cfg.FSM.Generation()
 		slice := c.askSlice(ctx, w, from)
 		next, last, ok := slice.next()
 		r := slice
@@ -118,7 +124,9 @@ func (c *comparer) compareItems(ctx context.Context, w *itemWalk) *round {
 		if r.difference != nil {
 			c.conclude(ctx, generation, r, peerpb.Subject_SUBJECT_ITEMS, from, next)
 		}
-		absent, unknown, majority = append(absent, r.absent...), cmp.Or(unknown, r.unknown), majority && r.majority != nil
+		absent = append(absent, r.absent...)
+		unknown = cmp.Or(unknown, r.unknown)
+		majority = majority && r.majority != nil
 		slices.Sort(absent)
 		absent = slices.Compact(absent)
 		r.absent, r.unknown = absent, unknown
@@ -198,7 +206,9 @@ func (c *comparer) narrow(ctx context.Context, w *itemWalk, r *round, from, to s
 			break
 		}
 		req := sameSubject(r.req)
-		req.Subject, req.From, req.To = peerpb.Subject_SUBJECT_RANGE, []byte(p[0]), []byte(p[1])
+		req.Subject = peerpb.Subject_SUBJECT_RANGE
+		req.From = []byte(p[0])
+		req.To = []byte(p[1])
 		if part := c.narrow(ctx, w, c.ask(ctx, req, w.skip), p[0], p[1]); part.difference != nil {
 			return part
 		}

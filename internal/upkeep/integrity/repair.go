@@ -37,7 +37,9 @@ func (k *Keeper) RepairStatus() RepairStatus {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	s := k.status
-	s.Refusal, s.Running, s.Kept = k.cfg.Dir.Denies(condition.Grade.MayApply), k.fetching.Load(), slices.Clone(s.Kept)
+	s.Refusal = k.cfg.Dir.Denies(condition.Grade.MayApply)
+	s.Running = k.fetching.Load()
+	s.Kept = slices.Clone(s.Kept)
 	return s
 }
 

@@ -148,7 +148,9 @@ func (a *answer) hear(resp *peerpb.CompareResponse, err error) {
 	if err != nil {
 		return
 	}
-	a.Condition, a.problem, a.idle = condition.Decode(resp), resp.GetProblem(), resp.GetIdle()
+	a.Condition = condition.Decode(resp)
+	a.problem = resp.GetProblem()
+	a.idle = resp.GetIdle()
 	if resp.GetUnknown() != "" || len(resp.GetHash()) == 0 {
 		a.unknown = errors.New(cmp.Or(resp.GetUnknown(), "it has sent no hash"))
 		return

@@ -120,10 +120,14 @@ func (s *scrubber) run(ctx context.Context) {
 
 // scrub verifies the files and compares the members once.
 func (s *scrubber) scrub(ctx context.Context) error {
-	dir, status, began := s.cfg.Dir, *s.status.Load(), time.Now()
+	dir := s.cfg.Dir
+	status := *s.status.Load()
+	began := time.Now()
 	publish := func() { s.status.Store(new(status)) }
 	defer publish()
-	status.Running, status.DoneBytes, status.TotalBytes = true, 0, 0
+	status.Running = true
+	status.DoneBytes = 0
+	status.TotalBytes = 0
 	publish()
 	err := dir.Scrub(func(done, total int64) error {
 		read := max(0, done-status.DoneBytes) // done starts again if a snapshot replaces the state

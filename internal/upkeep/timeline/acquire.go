@@ -65,7 +65,9 @@ func (w *writer) openTimeline(ctx context.Context) error {
 			w.update(func(s *archive.Status) { s.Gaps++ })
 		}
 	}
-	w.record, w.objectLost, w.checkedObjects = own, false, map[string]bool{}
+	w.record = own
+	w.objectLost = false
+	w.checkedObjects = map[string]bool{}
 	w.log = w.loadRestoreRecord().logForChunks(own.Origin, w.cfg.Log)
 	for _, o := range tip.Objects() {
 		w.checkedObjects[o.Name] = true
@@ -180,7 +182,9 @@ func (w *writer) publishTimeline(timeline string) {
 // recordOutdated reports whether the leader must store its owner record again: the record lacks something that the leader
 // knows, it has been lost or damaged, or a restore has tried to replace this cluster.
 func (w *writer) recordOutdated() bool {
-	c, st, identities := w.record, w.cfg.State.State(), w.identityHashes()
+	c := w.record
+	st := w.cfg.State.State()
+	identities := w.identityHashes()
 	meta, listedAt := w.cachedMetadata()
 	if st.Format() >= command.Format4 && st.Lineage() != [16]byte{} {
 		// From format 4 on, all members find the record by the history ID, so a new member's directory needs no new record.
@@ -196,9 +200,14 @@ func (w *writer) recordOutdated() bool {
 // later leader finds this record, and no record of a higher term names another timeline.
 func (w *writer) storeOwnerRecord(ctx context.Context, c catalog.OwnerRecord) error {
 	st, cluster := w.cfg.State.State(), w.cfg.Cluster()
+	c.Term = w.term
+	c.IdentityHashes = w.identityHashes()
 	// Only the members that were restored know the origin, so keep the one that is already recorded.
-	c.Term, c.IdentityHashes, c.Origin = w.term, w.identityHashes(), cmp.Or(c.Origin, w.loadRestoreRecord().Origin)
-	c.Retention, c.Version, c.Index, c.Fingerprint = w.retention(c.Retention), layoutFor(st.Format()), 0, 0
+	c.Origin = cmp.Or(c.Origin, w.loadRestoreRecord().Origin)
+	c.Retention = w.retention(c.Retention)
+	c.Version = layoutFor(st.Format())
+	c.Index = 0
+	c.Fingerprint = 0
 	c.RevisionBound = datadir.ReachOf(st)
 	if c.Origin.HasBranchPoint() {
 		c.ClusterID, c.FirstRevision = cluster[:], kv.Revision(hidden.Of(&st).FirstRevision)

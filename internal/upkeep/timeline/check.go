@@ -117,7 +117,9 @@ func (w *writer) verifyWholePlan(ctx context.Context) error {
 	}
 	w.publishCatalog(c)
 	w.update(func(*archive.Status) {
-		w.verified, w.verifiedIndex, w.verifyCount = w.archived, p.Index, w.verifyCount+1
+		w.verified = w.archived
+		w.verifiedIndex = p.Index
+		w.verifyCount++
 		if p.HasSuspectBase() {
 			w.verified = chunkBoundary{}
 		}
@@ -158,9 +160,17 @@ func (w *writer) reset() {
 		<-w.baseResult
 		w.baseResult = nil
 	}
-	w.record, w.plan, w.lastUploaded, w.unlisted, w.uploadedState = nil, nil, nil, nil, chunkBoundary{}
+	w.record = nil
+	w.plan = nil
+	w.lastUploaded = nil
+	w.unlisted = nil
+	w.uploadedState = chunkBoundary{}
 	w.update(func(s *archive.Status) {
-		s.Newest, s.Base, w.archived, w.verified, w.unreliable = archive.Point{}, archive.Point{}, chunkBoundary{at: w.archived.at}, chunkBoundary{}, catalog.ErrUnchecked
+		s.Newest = archive.Point{}
+		s.Base = archive.Point{}
+		w.archived = chunkBoundary{at: w.archived.at}
+		w.verified = chunkBoundary{}
+		w.unreliable = catalog.ErrUnchecked
 		w.verifyCount++
 	})
 }

@@ -52,7 +52,9 @@ func describeChunk(head *catalog.Object, st store.State, key catalog.EncryptionK
 			return nil, err
 		}
 		at := catalog.TimeOf(&entry)
-		o.Earliest, o.Latest, o.MaxClockStepBack = min(o.Earliest, at), max(o.Latest, at), max(o.MaxClockStepBack, time.Duration(before-at))
+		o.Earliest = min(o.Earliest, at)
+		o.Latest = max(o.Latest, at)
+		o.MaxClockStepBack = max(o.MaxClockStepBack, time.Duration(before-at))
 		o.Size, before = o.Size+int64(len(entry.Data))+entryOverhead, at
 	}
 	o.Name = o.MakeName()

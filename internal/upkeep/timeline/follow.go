@@ -88,7 +88,9 @@ func (f *followerMonitor) checkLag(now time.Time, end archive.Point, err error) 
 		}
 		f.seen, f.awaited = f.awaited, chunkBoundary{}
 		f.update(func(*archive.Status) {
-			f.saved.BehindSince, f.alarm, f.seenRevision = time.Time{}, catalog.Alarm{}, end.Revision
+			f.saved.BehindSince = time.Time{}
+			f.alarm = catalog.Alarm{}
+			f.seenRevision = end.Revision
 		})
 	case !now.Before(f.nextPoll):
 		f.listFromIndex = 0

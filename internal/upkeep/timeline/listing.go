@@ -35,12 +35,16 @@ const minChunksToSkip = 16
 // shown that it lists in sorted order.
 func (r *reader) listBucket(ctx context.Context, d listingScope) (l bucketListing, err error) {
 	l.objects = map[string][]archive.Object{}
-	previous, listed, sorted := "", 0, true
+	previous := ""
+	listed := 0
+	sorted := true
 	for after, more := "", true; more && err == nil; {
 		chunks := 0
 		more = false
 		err = r.list(ctx, "", after, func(o archive.Object) error {
-			previous, listed, sorted = o.Name, listed+1, sorted && o.Name > previous
+			sorted = sorted && o.Name > previous
+			previous = o.Name
+			listed++
 			dir, _, _ := strings.Cut(o.Name, "/")
 			if dir+"/" != livenessDir {
 				l.objects[dir] = append(l.objects[dir], o)
@@ -50,7 +54,10 @@ func (r *reader) listBucket(ctx context.Context, d listingScope) (l bucketListin
 				chunks = 0
 			}
 			if d == newestOnly && sorted && listed > sortedListingThreshold && chunks > minChunksToSkip {
-				after, more, l.skippedChunks = dir+catalog.ChunksDir+"z", true, true // "z" sorts after all chunks, whose names continue with digits
+				// "z" sorts after all chunks, whose names continue with digits.
+				after = dir + catalog.ChunksDir + "z"
+				more = true
+				l.skippedChunks = true
 				previous = after
 				return errStopListing
 			}

@@ -70,7 +70,9 @@ func (u *Uploader) write(ctx context.Context, term uint64) {
 	ctx, cancel := context.WithCancel(ctx)
 	inherited := u.boundaries.newest().state.Revision
 	u.update(func(s *archive.Status) {
-		*s, u.alarm, u.inheritedRevision = archive.Status{Uploading: w.leads(), Gaps: s.Gaps}, catalog.Alarm{}, inherited
+		*s = archive.Status{Uploading: w.leads(), Gaps: s.Gaps}
+		u.alarm = catalog.Alarm{}
+		u.inheritedRevision = inherited
 		u.archived = (chunkBoundary{at: w.began})
 		u.comparedTimeline = ""
 		if !u.saved.BehindSince.IsZero() && u.saved.BehindSince.Before(w.began) {
@@ -118,7 +120,10 @@ func (w *writer) end() {
 		if w.lag() > 0 { // keep counting the lag, because the member may soon lead again
 			w.saved.BehindSince = w.archived.at
 		}
-		*s, w.alarm, w.livenessAlarm, w.planTimelines = archive.Status{Timeline: s.Timeline, Gaps: s.Gaps}, catalog.Alarm{}, catalog.Alarm{}, nil
+		*s = archive.Status{Timeline: s.Timeline, Gaps: s.Gaps}
+		w.alarm = catalog.Alarm{}
+		w.livenessAlarm = catalog.Alarm{}
+		w.planTimelines = nil
 		if !w.stopping.Load() {
 			w.verified, w.successor = chunkBoundary{}, ""
 		}
@@ -242,7 +247,9 @@ func (w *writer) setPlan(p *catalog.Plan) {
 	w.plan = p
 	w.updateHealth(w.record, p)
 	if p == nil {
-		w.lastUploaded, w.unlisted, w.uploadedState = nil, nil, chunkBoundary{}
+		w.lastUploaded = nil
+		w.unlisted = nil
+		w.uploadedState = chunkBoundary{}
 		return
 	}
 	w.update(func(s *archive.Status) { s.Base = p.FirstStage().Base.Point() })
