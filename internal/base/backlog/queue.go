@@ -75,11 +75,15 @@ func (q *queue) next() (write func()) {
 	defer q.mu.Unlock()
 	if len(q.lines) == 0 {
 		close(q.idle)
-		q.lines, q.idle, q.behind = nil, nil, false
+		q.lines = nil
+		q.idle = nil
+		q.behind = false
 		return nil
 	}
 	q.began = time.Now()
-	write, q.lines[0], q.lines = q.lines[0], nil, q.lines[1:]
+	write = q.lines[0]
+	q.lines[0] = nil
+	q.lines = q.lines[1:]
 	dropped := q.dropped
 	q.dropped = 0
 	if dropped == 0 {

@@ -75,7 +75,9 @@ func (s *Sorter) spill() error {
 		block, size = block[:0], size+n
 	}
 	clear(s.rows)
-	s.rows, s.bytes, s.sizes = s.rows[:0], 0, append(s.sizes, size)
+	s.rows = s.rows[:0]
+	s.bytes = 0
+	s.sizes = append(s.sizes, size)
 	return nil
 }
 

@@ -126,7 +126,9 @@ func RightsOf(cert *x509.Certificate) *Rights {
 	for _, u := range cert.URIs {
 		if u.Scheme == rightsScheme && u.Opaque == rightsPath {
 			query := u.Query()
-			r.Read, r.Write, r.Status = query["read"], query["write"], query.Get("status") == "true"
+			r.Read = query["read"]
+			r.Write = query["write"]
+			r.Status = query.Get("status") == "true"
 			r.Issued, _ = time.Parse(time.RFC3339, query.Get("issued"))
 		}
 	}

@@ -23,7 +23,9 @@ func (a *Authorities) Member(id string) *tls.Config {
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}}}
 	cfg := client(a.pool, own.forServer)
 	cfg.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return own.get() }
-	cfg.ClientAuth, cfg.ClientCAs, cfg.SessionTicketsDisabled = tls.RequireAndVerifyClientCert, a.pool, true
+	cfg.ClientAuth = tls.RequireAndVerifyClientCert
+	cfg.ClientCAs = a.pool
+	cfg.SessionTicketsDisabled = true
 	return cfg
 }
 
@@ -112,7 +114,9 @@ func (r *issued) get() (*tls.Certificate, error) {
 		return nil, err
 	}
 	template := r.template
-	template.NotBefore, template.NotAfter, template.KeyUsage = always, forever, x509.KeyUsageDigitalSignature
+	template.NotBefore = always
+	template.NotAfter = forever
+	template.KeyUsage = x509.KeyUsageDigitalSignature
 	leaf, err := sign(&template, r.by.cert, key, r.by.key)
 	if err != nil {
 		return nil, err

@@ -32,7 +32,9 @@ type Watchdog struct {
 func (w *Watchdog) Start(op Watched, deadline time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.op, w.step, w.left = op, deadline/watchdogSteps, watchdogSteps
+	w.op = op
+	w.step = deadline / watchdogSteps
+	w.left = watchdogSteps
 	if w.timer == nil {
 		w.timer = time.AfterFunc(w.step, w.ring)
 	} else {

@@ -79,7 +79,9 @@ func (s *State) Members(fn func(Member) error) error {
 		version, flags := f.byte(), f.byte()
 		m := Member{ID: string(k), Promote: flags == 1, Incarnation: [16]byte(f.take(16))}
 		m.Start.Boot = binary.LittleEndian.Uint64(f.take(8))
-		m.Start.Number, m.Sessions, m.Added = f.uvarint(), f.uvarint(), f.uvarint()
+		m.Start.Number = f.uvarint()
+		m.Sessions = f.uvarint()
+		m.Added = f.uvarint()
 		if !f.done() || version != 1 || flags > 1 {
 			return corrupt("invalid row of member %q", k)
 		}
@@ -116,7 +118,9 @@ func (s *State) Sessions(fn func(*Session) error) error {
 			return nil
 		}
 		f := fields{b: v}
-		version, lowWater, used := f.byte(), f.uvarint(), Use{f.uvarint(), f.uvarint()}
+		version := f.byte()
+		lowWater := f.uvarint()
+		used := Use{f.uvarint(), f.uvarint()}
 		if len(k) != idBytes || f.short || version != 1 {
 			return corrupt("invalid row of session %x", k)
 		}
