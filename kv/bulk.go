@@ -78,7 +78,9 @@ func (w *BulkWriter) Set(key string, value []byte, opts ...SetOption) error {
 		return w.p.refuse(key, err)
 	}
 	op := SetOp(key, bytes.Clone(value))
-	op.Lease, op.KeepLease, op.TTL = o.Lease, o.KeepLease, o.TTL
+	op.Lease = o.Lease
+	op.KeepLease = o.KeepLease
+	op.TTL = o.TTL
 	size := len(key) + len(value)
 	if o.Conditional {
 		size += 4 * len(key) // two comparisons, each with two bounds

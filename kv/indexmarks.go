@@ -113,7 +113,9 @@ func (t IndexedTable[T]) lag(tx *Tx, l *indexList, x *listedIndex) error {
 	if err != nil {
 		return err
 	}
-	x.Ready, x.Added, state.Added = false, tx.Revision(), tx.Revision()
+	x.Ready = false
+	x.Added = tx.Revision()
+	state.Added = tx.Revision()
 	return errors.Join(t.writeList(tx, l), t.writeState(tx, x.Name, state), tx.Set(t.tripwire(x.Name), nil))
 }
 

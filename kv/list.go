@@ -35,9 +35,12 @@ func List(ctx context.Context, s KV, prefix, delimiter string, opts ...ScanOptio
 			yield(ListEntry{}, notDone("List", fmt.Errorf("%w: limit %d is negative", ErrInvalidArgument, o.Limit)))
 			return
 		}
-		rest, rev, yielded := Prefix(prefix), Revision(0), 0
+		rest := Prefix(prefix)
+		var rev Revision
+		yielded := 0
 		for page := listWaste; ; {
-			read, finished, group := 0, 0, ""
+			var read, finished int
+			var group string
 			next := listPage{o.ReadOptions, page, &rev}
 			if rev != 0 { // behind a proxy, the next member may be behind
 				next.read = ReadOptions{Revision: rev, AtLeast: rev}
@@ -86,7 +89,11 @@ type listPage struct {
 	at    *Revision
 }
 
-func (p listPage) ApplyScan(o *ScanOptions) { o.ReadOptions, o.Limit, o.ReadAt = p.read, p.limit, p.at }
+func (p listPage) ApplyScan(o *ScanOptions) {
+	o.ReadOptions = p.read
+	o.Limit = p.limit
+	o.ReadAt = p.at
+}
 
 func entryOf(item Item, prefix, delimiter string) ListEntry {
 	i := strings.Index(item.Key[len(prefix):], delimiter)

@@ -147,7 +147,9 @@ func (m *Mirror[T]) All() (values map[string]T, changed <-chan struct{}, stopped
 func (m *Mirror[T]) Await(ctx context.Context, rev Revision) error {
 	for {
 		m.mu.RLock()
-		at, advanced, err := m.rev, m.advanced, m.err
+		at := m.rev
+		advanced := m.advanced
+		err := m.err
 		m.mu.RUnlock()
 		if at >= rev {
 			return nil

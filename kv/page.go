@@ -145,7 +145,9 @@ func (p *page[T]) add(e Entry[T], position string, undecodable error) bool {
 	if undecodable == nil {
 		p.entries = append(p.entries, e)
 	}
-	p.room, p.last, p.undecodable = p.room-1, position, cmp.Or(p.undecodable, undecodable)
+	p.room--
+	p.last = position
+	p.undecodable = cmp.Or(p.undecodable, undecodable)
 	return true
 }
 

@@ -31,7 +31,9 @@ func (w *worker[T]) claimAlone(p position) error {
 		return w.claim([]position{p})
 	}
 	wait, aside := patience(p.Waits), p
-	aside.key, aside.Waits, aside.Claimed = waitingKey(p.id, 2*wait), p.Waits+1, false
+	aside.key = waitingKey(p.id, 2*wait)
+	aside.Waits = p.Waits + 1
+	aside.Claimed = false
 	res, err := w.move(w.intake, p, aside.key, aside.history)
 	if err != nil {
 		return w.pause(w.intake, err)

@@ -81,7 +81,9 @@ func (w *worker[T]) claim(jobs []position) error {
 		}
 		for i := range jobs {
 			p := &jobs[i]
-			p.key, p.Attempts, p.Claimed = runningKeys+w.name+"/"+p.id, waiting[i].Attempts+1, w.lease == 0
+			p.key = runningKeys + w.name + "/" + p.id
+			p.Attempts = waiting[i].Attempts + 1
+			p.Claimed = w.lease == 0
 			if p.Claimed {
 				p.key = waitingKey(p.id, leaselessClaim)
 			}

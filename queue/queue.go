@@ -91,7 +91,11 @@ func Delay(d time.Duration) Option { return func(o *options) { o.delay = d } }
 // that job has finished. Otherwise Enqueue returns the ID of that job. The window is that of the earlier
 // job, and has the limits and the cost of kv.TTL.
 func Dedup(key string, window time.Duration) Option {
-	return func(o *options) { o.dedup, o.key, o.window = true, key, window }
+	return func(o *options) {
+		o.dedup = true
+		o.key = key
+		o.window = window
+	}
 }
 
 // Enqueue adds a job and returns its ID. If the outcome of a failed call is unknown, calling it again

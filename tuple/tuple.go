@@ -39,7 +39,9 @@ func String(s string) string {
 
 // Int encodes an integer. The encoding depends only on the number, and not on its type.
 func Int[T ~int | ~int8 | ~int16 | ~int32 | ~int64 | ~uint | ~uint8 | ~uint16 | ~uint32 | ~uint64](n T) string {
-	magnitude, digits, sign := uint64(n), uint64(n), 1
+	magnitude := uint64(n)
+	digits := uint64(n)
+	sign := 1
 	if n < 0 {
 		magnitude, sign = -magnitude, -1
 		digits = ^magnitude // so that a larger magnitude sorts first
