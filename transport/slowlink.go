@@ -63,7 +63,9 @@ func (p *peer) failedOnStream(req *pb.AppendEntriesRequest, began time.Time) {
 // appendOnLink sends one request. On a slow link, a large one is a unary RPC with a longer timeout,
 // because the receiver ends a stream after serverStreamAge, even in the middle of a message.
 func (p *peer) appendOnLink(req *pb.AppendEntriesRequest) (resp *pb.AppendEntriesResponse, err error) {
-	began, slowness, timeout := time.Now(), p.link.slowness(), p.t.cfg.Timeouts.Append
+	began := time.Now()
+	slowness := p.link.slowness()
+	timeout := p.t.cfg.Timeouts.Append
 	if slowness == 0 || proto.Size(req) < largeAppendBytes {
 		resp, err = p.append(req)
 		if err != nil {

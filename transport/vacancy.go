@@ -71,7 +71,11 @@ func (v *vacancyPeers) Answer(voter vacancy.Voter) { v.voter = voter }
 func (v *vacancyPeers) addReport(asker string, resp *peerpb.ConfirmResponse) {
 	if v.voter != nil {
 		r := v.voter.Report(asker)
-		resp.Term, resp.Will, resp.LeaderGone, resp.LogTerm, resp.LogIndex = r.Term, uint32(r.Will), r.Gone, r.LogTerm, r.LogIndex
+		resp.Term = r.Term
+		resp.Will = uint32(r.Will)
+		resp.LeaderGone = r.Gone
+		resp.LogTerm = r.LogTerm
+		resp.LogIndex = r.LogIndex
 	}
 }
 
