@@ -216,7 +216,9 @@ func (im *importer) items(fn func(replkv.Item) error) error {
 
 // importUsers returns the value for usersKey, or nil if there are neither users nor roles.
 func importUsers(tx *bolt.Tx) ([]byte, error) {
-	auth, users, roles := tx.Bucket(authBucket), tx.Bucket(userBucket), tx.Bucket(roleBucket)
+	auth := tx.Bucket(authBucket)
+	users := tx.Bucket(userBucket)
+	roles := tx.Bucket(roleBucket)
 	if auth == nil || users == nil || roles == nil || len(auth.Get(authRevisionKey)) != 8 {
 		return nil, nil
 	}

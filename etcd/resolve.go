@@ -61,7 +61,9 @@ func (s *server) resolve(ctx context.Context, tx *replkv.ReadTx, r *pb.TxnReques
 	*guards = append(*guards, proof...)
 	t.branches = append(t.branches, held)
 	for _, op := range branch(r, held) {
-		read, put, nested := op.GetRequestRange(), op.GetRequestPut(), op.GetRequestTxn()
+		read := op.GetRequestRange()
+		put := op.GetRequestPut()
+		nested := op.GetRequestTxn()
 		switch {
 		case nested != nil:
 			if err := s.resolve(ctx, tx, nested, t, guards); err != nil {

@@ -57,7 +57,9 @@ func (u *users) owner(ctx context.Context, token string) (string, error) {
 	if err != nil || len(b) <= head {
 		return "", auth.ErrInvalidAuthToken
 	}
-	signature, issued, name := b[:sha256.Size], b[sha256.Size:head], string(b[head:])
+	signature := b[:sha256.Size]
+	issued := b[sha256.Size:head]
+	name := string(b[head:])
 	if u.table.Users[name] == nil || !hmac.Equal(signature, u.sign(name, issued)) || !u.expiry.admits(ctx, signature, issued) {
 		return "", auth.ErrInvalidAuthToken
 	}

@@ -16,7 +16,9 @@ import (
 
 // credentials returns the source of the credentials. A role sends its requests through transport.
 func (o S3Options) credentials(transport http.RoundTripper) (credentials.Provider, error) {
-	id, secret, token := o.AccessKeyID, o.SecretAccessKey, o.SessionToken
+	id := o.AccessKeyID
+	secret := o.SecretAccessKey
+	token := o.SessionToken
 	switch given := id+secret+token != ""; {
 	case o.InstanceRole && given:
 		return nil, errors.New("give either credentials or InstanceRole")
@@ -29,7 +31,9 @@ func (o S3Options) credentials(transport http.RoundTripper) (credentials.Provide
 	case o.InstanceRole:
 		return newRole(transport), nil
 	case !given:
-		id, secret, token = os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"), os.Getenv("AWS_SESSION_TOKEN")
+		id = os.Getenv("AWS_ACCESS_KEY_ID")
+		secret = os.Getenv("AWS_SECRET_ACCESS_KEY")
+		token = os.Getenv("AWS_SESSION_TOKEN")
 	}
 	id, secret = strings.TrimSpace(id), strings.TrimSpace(secret)
 	if id == "" || secret == "" {

@@ -73,7 +73,9 @@ func (c *cluster) open() error {
 	db, err := replkv.Open(c.config)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.tried, c.db, c.failed = true, db, err
+	c.tried = true
+	c.db = db
+	c.failed = err
 	if err == nil {
 		c.latest.Store(db)
 	}

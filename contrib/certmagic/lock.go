@@ -61,7 +61,9 @@ func (s *Storage) settle(ctx context.Context, name string, acquired *concurrency
 	s.locks.mu.Lock()
 	defer s.locks.mu.Unlock()
 	if entry := s.locks.held[name]; acquired != nil {
-		entry.Lock, entry.hello, entry.least = acquired, handshake(ctx), s.firstUnder(acquired)
+		entry.Lock = acquired
+		entry.hello = handshake(ctx)
+		entry.least = s.firstUnder(acquired)
 	} else {
 		close(entry.free)
 		delete(s.locks.held, name)

@@ -77,7 +77,11 @@ func (m *memory) record(values draft, rev, seen kv.Revision, wrote bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if rev < seen {
-		m.recent, m.older, m.size, m.newest, m.written = nil, nil, 0, 0, 0
+		m.recent = nil
+		m.older = nil
+		m.size = 0
+		m.newest = 0
+		m.written = 0
 	}
 	m.newest = max(m.newest, rev)
 	if wrote {
@@ -92,7 +96,9 @@ func (m *memory) record(values draft, rev, seen kv.Revision, wrote bool) {
 
 func (m *memory) putLocked(name string, v version) {
 	if m.recent == nil || m.size > generationBytes {
-		m.recent, m.older, m.size = map[string]version{}, m.recent, 0
+		m.older = m.recent
+		m.recent = map[string]version{}
+		m.size = 0
 		for name, v := range m.older {
 			if within(name, "pki") { // Caddy reads these only in a reload, and cannot do without them
 				m.recent[name] = v

@@ -49,7 +49,9 @@ func (q *source) attempt(ctx context.Context, patience time.Duration, do func(co
 	case !temporary(err):
 		q.err = nil
 	case q.err == nil || (!q.probing && began.Sub(q.failed) > failureAge):
-		q.err, q.since, q.failed = err, began, time.Now()
+		q.err = err
+		q.since = began
+		q.failed = time.Now()
 	default:
 		q.err, q.failed = err, time.Now()
 	}

@@ -22,7 +22,9 @@ func (o *options) config(members []member, log *slog.Logger) (replkv.Config, err
 	if err != nil {
 		return cfg, err
 	}
-	cfg.ID, cfg.Addr, cfg.ClusterToken = members[0].ID, members[0].Addr, o.token
+	cfg.ID = members[0].ID
+	cfg.Addr = members[0].Addr
+	cfg.ClusterToken = o.token
 	switch o.state {
 	case "new":
 		for _, m := range members {

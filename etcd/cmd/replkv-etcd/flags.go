@@ -127,7 +127,9 @@ func (o *options) flags(stderr io.Writer) *flag.FlagSet {
 func (o *options) memberFlags(f *flag.FlagSet) {
 	f.StringVar(&o.name, "name", "default", "name of this member")
 	f.StringVar(&o.dir, "data-dir", "", "directory of this member (default NAME.etcd)")
-	o.listenClient.text, o.listenPeer.text, o.advertisePeer.text = "http://localhost:2379", defaultPeerURL, defaultPeerURL
+	o.listenClient.text = "http://localhost:2379"
+	o.listenPeer.text = defaultPeerURL
+	o.advertisePeer.text = defaultPeerURL
 	f.Var(&o.listenClient, "listen-client-urls", "`URLs` to serve clients on")
 	f.Var(&o.listenHTTP, "listen-client-http-urls", "`URLs` to serve HTTP on; --listen-client-urls then serves only gRPC")
 	f.Var(&o.listenMetrics, "listen-metrics-urls", "more `URLs` to serve /metrics and the health checks on")

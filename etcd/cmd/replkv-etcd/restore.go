@@ -66,7 +66,9 @@ func beginning(name string) []byte {
 // names and IDs.
 func (o *options) restore(ctx context.Context, from string, log *slog.Logger, stdout io.Writer) error {
 	point := o.point
-	point.Keys.Identity, point.Timeline, point.Continuations = o.archive.Keys.Identity, o.archive.Settings.Timeline, o.archive.Settings.RestoreEmpty
+	point.Keys.Identity = o.archive.Keys.Identity
+	point.Timeline = o.archive.Settings.Timeline
+	point.Continuations = o.archive.Settings.RestoreEmpty
 	if err := point.Check(func(name string) bool { return o.given[name] }); err != nil {
 		return err
 	}
