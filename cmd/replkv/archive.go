@@ -160,7 +160,9 @@ directory that is named after the timeline, and the timeline's files in the dire
 		if err != nil {
 			return err
 		}
-		change, done, names := timeline.Retire, "retired", args[1:]
+		change := timeline.Retire
+		done := "retired"
+		names := args[1:]
 		if *undo {
 			change, done = timeline.Reinstate, "reinstated"
 		}

@@ -190,7 +190,9 @@ func TestDefaultDirectory(t *testing.T) {
 			for id := range strings.FieldsSeq(c.dirs) {
 				cfg := replkv.Config{Dir: filepath.Join(defaultParent, id), ID: id}
 				if strings.HasPrefix(id, "member") {
-					cfg.Addr, cfg.Join, cfg.InsecurePeers = "127.0.0.1:2", []string{"127.0.0.1:2"}, true
+					cfg.Addr = "127.0.0.1:2"
+					cfg.Join = []string{"127.0.0.1:2"}
+					cfg.InsecurePeers = true
 				}
 				db, err := replkv.Open(cfg)
 				s.must(err)

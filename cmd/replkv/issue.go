@@ -128,7 +128,9 @@ func (a *app) issuePEM(authorities *secret.Authorities, rights secret.Rights, di
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return badUsage("--pem: %v", err)
 	}
-	ca, cert, key := filepath.Join(dir, "ca.crt"), filepath.Join(dir, "client.crt"), filepath.Join(dir, "client.key")
+	ca := filepath.Join(dir, "ca.crt")
+	cert := filepath.Join(dir, "client.crt")
+	key := filepath.Join(dir, "client.key")
 	files, contents := []string{ca, cert, key}, [][]byte{c.Authorities, c.Certificate, c.Key}
 	for i, file := range files {
 		if err := writeSecret(file, strings.TrimSpace(string(contents[i]))); err != nil {

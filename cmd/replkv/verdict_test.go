@@ -14,7 +14,10 @@ import (
 // judges gives a member a degraded verdict.
 func (s *survey) judges(id string, cause replkv.HealthCause) {
 	res := s.Answers[id]
-	res.Health, res.HealthCause, res.HealthReason, res.HealthAdvice = "degraded", string(cause), "reason of "+id, "advice of "+id
+	res.Health = "degraded"
+	res.HealthCause = string(cause)
+	res.HealthReason = "reason of " + id
+	res.HealthAdvice = "advice of " + id
 }
 
 func TestReportPresentsVerdicts(t *testing.T) {

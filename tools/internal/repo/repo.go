@@ -35,7 +35,9 @@ const Unoptimized = "'-gcflags=" + Library + "/...=-N -l -dwarf=false'"
 func Run(dir string, env []string, name string, args ...string) (string, error) {
 	var out, errOut bytes.Buffer
 	cmd := exec.Command(name, args...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &out, &errOut
+	cmd.Dir = dir
+	cmd.Stdout = &out
+	cmd.Stderr = &errOut
 	cmd.Env = append(cmd.Environ(), env...)
 	if err := cmd.Run(); err != nil {
 		return "", fmt.Errorf("%s %s in %s: %w\n%s%s", name, strings.Join(args, " "), dir, err, &out, &errOut)
