@@ -45,7 +45,9 @@ func (c *Config) usePeers() error {
 		return fmt.Errorf("%w: Peers: %w", ErrInvalidConfig, err)
 	}
 	listens := c.Addr == "" // otherwise the application may mount the peer service
-	c.ID, c.Addr, c.InitialCluster = self.ID, self.Addr, list
+	c.ID = self.ID
+	c.Addr = self.Addr
+	c.InitialCluster = list
 	if listens {
 		c.listenByDefault()
 	}

@@ -27,7 +27,9 @@ func main() {
 
 	cfg := replkv.Config{Dir: "data/" + *id, ID: *id, Logger: slog.Default()}
 	if *peers != "" {
-		cfg.Peers, cfg.Voters, cfg.Secret = *peers, 3, os.Getenv("REPLKV_SECRET")
+		cfg.Peers = *peers
+		cfg.Voters = 3
+		cfg.Secret = os.Getenv("REPLKV_SECRET")
 	}
 	db, err := replkv.Open(cfg)
 	if err != nil {

@@ -56,7 +56,9 @@ func release(version string, targets, steps []string) error {
 	commit = strings.TrimSpace(commit)
 	for _, args := range checks(steps) {
 		cmd := exec.Command("bash", args...)
-		cmd.Dir, cmd.Stdout, cmd.Stderr = root, os.Stdout, os.Stderr
+		cmd.Dir = root
+		cmd.Stdout = os.Stdout
+		cmd.Stderr = os.Stderr
 		if err := cmd.Run(); err != nil {
 			return fmt.Errorf("%s: %w", args[0], err)
 		}
