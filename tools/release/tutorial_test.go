@@ -51,7 +51,7 @@ func followTutorial(t *testing.T, env []string) {
 	out, err := cmd.CombinedOutput()
 	printed := strings.Split(string(out), separator)[1:]
 	if err != nil || len(printed) != len(wanted) {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("the tutorial began %d of %d blocks and ended with %v, want all and no error:\n%s", len(printed), len(wanted), err, out)
 	}
 	for i, lines := range wanted {
 		for line := range strings.Lines(lines) {
