@@ -131,7 +131,7 @@ func (t IndexedTable[T]) position(name string) int {
 //	list                        the indexList
 //	rows/NAME/VALUE + KEY       a row of an index; its value is empty
 //	rows/NAME/VALUE             a row of a unique index; its value is KEY
-//	leases/...                  see ownLeases
+//	leases/...                  see ttlLeases
 //	state/, marks/, stale/      see indexmarks.go
 //	sweep/                      see indexsweep.go
 //

@@ -25,7 +25,7 @@ func (t IndexedTable[T]) Set(ctx context.Context, key string, value T, opts ...S
 	if err != nil {
 		return 0, err
 	}
-	release, err := t.ownLeases(ctx, []*recordWrite[T]{w})
+	release, err := t.ttlLeases(ctx, []*recordWrite[T]{w})
 	defer release()
 	if err != nil {
 		return 0, err
@@ -136,7 +136,7 @@ func (t IndexedTx[T]) Delete(key string) error {
 	return err
 }
 
-// recordWrite is a Set or Delete of a record. If it has a TTL, ownLeases sets its Lease.
+// recordWrite is a Set or Delete of a record. If it has a TTL, ttlLeases sets its Lease.
 type recordWrite[T any] struct {
 	SetOptions
 	key    string
@@ -372,10 +372,10 @@ func keyFits(tx *Tx, key string) bool {
 	return tx.limits.KeyBytes <= 0 || len(tx.prefix)+len(key) <= tx.limits.KeyBytes
 }
 
-// ownLeases gives each write with a TTL a lease. A transaction cannot attach other keys to a lease that
-// it creates. So ownLeases sets a temporary key with that TTL, and release deletes it after the writes.
+// ttlLeases gives each write with a TTL a lease. A transaction cannot attach other keys to a lease that
+// it creates. So ttlLeases sets a temporary key with that TTL, and release deletes it after the writes.
 // Unlike a lease from Grant, such a lease ends with its last key, and any KV can create it.
-func (t IndexedTable[T]) ownLeases(ctx context.Context, writes []*recordWrite[T]) (release func(), err error) {
+func (t IndexedTable[T]) ttlLeases(ctx context.Context, writes []*recordWrite[T]) (release func(), err error) {
 	writes = slices.DeleteFunc(slices.Clone(writes), func(w *recordWrite[T]) bool { return w.TTL == 0 })
 	if len(writes) == 0 {
 		return func() {}, nil
