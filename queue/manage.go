@@ -28,8 +28,10 @@ func (q Queue[T]) Cancel(ctx context.Context, id string) error {
 // Reschedule makes a job that is ready or delayed run after a delay from now. Its errors and its
 // cost are those of Cancel.
 //
-// It also writes a small key with a TTL, with which the job can still be found by its ID. That key
-// expires an hour after the job is due. Reschedule works without it, for example on a full store.
+// It also writes a small key with a TTL below the queue's "moved/", with which the job can be found
+// by its ID without a search. That key expires an hour after the job is due, and usually within 30
+// days if a remote client has written it. Reschedule leaves the key out on a full store, or if the
+// caller may not write it.
 func (q Queue[T]) Reschedule(ctx context.Context, id string, delay time.Duration) error {
 	return q.changeWaiting(ctx, id, func(job found) []kv.Txn {
 		key := waitingKey(id, delay)

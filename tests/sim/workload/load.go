@@ -173,7 +173,7 @@ func (r *Load) Run(ctx context.Context, faults func()) {
 	r.acknowledged = r.hist.known() - before + int(r.leaseCalls.Load())
 }
 
-// longestPause is how many election timeouts writes may pause for while the members replace a leader (docs/known-issues.md).
+// longestPause is how many election timeouts writes may pause for while the members replace a leader (docs/performance.md).
 const longestPause = 20
 
 // WriteEverywhere checks that every member accepts a write while there is no fault. The members may still be
