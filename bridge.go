@@ -25,8 +25,8 @@ import (
 	"github.com/replkv/replkv/store"
 )
 
-// This file is the root's side of package bridge. DB and Config embed these types, whose only methods are private to
-// that package, so they add nothing to the API.
+// This file is the root's side of package bridge. DB and Config embed these types, whose only
+// methods are private to that package, so they add nothing to the API.
 type (
 	door     = bridge.Door
 	edgeSlot = hook.Slot

@@ -160,7 +160,8 @@ func onNetwork(t *testing.T, network *memnet.Network, cfg Config) Config {
 	return cfg
 }
 
-// TestMemoryBudget checks that Open follows GOMEMLIMIT, names its budget, and warns of a cache that does not fit.
+// TestMemoryBudget checks that Open follows GOMEMLIMIT, names its budget, and warns of a cache that
+// does not fit.
 func TestMemoryBudget(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(1 << 30))
 	for _, cache := range []int64{0, 1 << 40} {
@@ -191,7 +192,8 @@ func TestValidate(t *testing.T) {
 	}
 }
 
-// openLonely opens one member of a three-member cluster. The other two are never started. Call it in virtual time.
+// openLonely opens one member of a three-member cluster. The other two are never started. Call it
+// in virtual time.
 func openLonely(t *testing.T, dir string, change func(*Config)) *DB {
 	t.Helper()
 	const addr = "a:1"
@@ -392,7 +394,8 @@ func TestCloseEndsKeepAlive(t *testing.T) {
 	}
 }
 
-// TestLeaseListsWait checks that a call for the keys of a lease waits while maxLeaseLists others are running.
+// TestLeaseListsWait checks that a call for the keys of a lease waits while maxLeaseLists others
+// are running.
 func TestLeaseListsWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := openSingle(t, t.TempDir())

@@ -63,8 +63,9 @@ func (b serviceBackend) LeasePages(ctx context.Context) iter.Seq2[[]leasemove.In
 	}
 }
 
-// freezeLeases returns this member's leases, so that a list of them ends beside writers. They are closed in the background,
-// because a read may be waiting for the disk, when release is called or the DB stops.
+// freezeLeases returns this member's leases, so that a list of them ends beside writers. They are
+// closed in the background, because a read may be waiting for the disk, when release is called or
+// the DB stops.
 func (db *DB) freezeLeases(ctx context.Context, name string) (_ leasetable.Frozen, release func(), _ error) {
 	leases, err := fromDisk(ctx, db, name, hidden.Of(db.state).Rows.Freeze, leasetable.Frozen.Close)
 	if err != nil {

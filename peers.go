@@ -13,7 +13,8 @@ import (
 	"github.com/replkv/replkv/internal/serve/gate"
 )
 
-// This file works out who a member is, and where it listens, from the settings that are the same on all machines.
+// This file works out who a member is, and where it listens, from the settings that are the same on
+// all machines.
 
 // usePeers fills in the fields that follow from Peers. The list becomes InitialCluster, but a new
 // directory waits for the other members before it founds a cluster (see datadir.Config.Wait).
@@ -99,7 +100,8 @@ func (c *Config) useVoters() (err error) {
 	return nil
 }
 
-// waits reports whether an empty directory must hear from other members before it belongs to a cluster.
+// waits reports whether an empty directory must hear from other members before it belongs to a
+// cluster.
 func (c *Config) waits() bool { return c.Peers != "" && len(c.InitialCluster) > 1 }
 
 const emptySecret = `Secret is empty: generate one with "replkv secret", and give it to every member. If the program reads it from a variable such as REPLKV_SECRET, export that`

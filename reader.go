@@ -19,8 +19,9 @@ import (
 	"github.com/replkv/replkv/store"
 )
 
-// Reader reads a single store that is not running. It implements KV, so tables, indexes and Sub work on it. Writes and watches
-// return ErrReadOnly. No key expires, and no history is compacted. It is safe for concurrent use.
+// Reader reads a single store that is not running. It implements KV, so tables, indexes and Sub
+// work on it. Writes and watches return ErrReadOnly. No key expires, and no history is compacted.
+// It is safe for concurrent use.
 type Reader struct {
 	//lint:ignore U1000 hidden.Of reaches it
 	readerState // for the command
@@ -37,12 +38,14 @@ type readerState = hidden.Field[*datadir.Reader]
 
 var _ KV = (*Reader)(nil)
 
-// OpenReadOnly opens the single store in cfg.Dir for reading, also after a crash and on a read-only mount. It changes no file.
-// Several readers can share a directory, except on Windows. Open returns ErrDirLocked until all of them are closed.
+// OpenReadOnly opens the single store in cfg.Dir for reading, also after a crash and on a read-only
+// mount. It changes no file. Several readers can share a directory, except on Windows. Open returns
+// ErrDirLocked until all of them are closed.
 //
-// It ignores the settings for the network. It returns ErrDirLocked if the store is running, an fs.ErrNotExist if cfg.Dir has no
-// store, ErrCorrupt if the directory is not whole, and ErrInvalidConfig for the member of a cluster or with a Config.LogStore.
-// After a crash, it applies the end of the log in memory.
+// It ignores the settings for the network. It returns ErrDirLocked if the store is running, an
+// fs.ErrNotExist if cfg.Dir has no store, ErrCorrupt if the directory is not whole, and
+// ErrInvalidConfig for the member of a cluster or with a Config.LogStore. After a crash, it applies
+// the end of the log in memory.
 //
 // If the directory is a copy without the file LOCK, a reader does not keep Open from using it.
 func OpenReadOnly(cfg Config) (*Reader, error) {
@@ -74,7 +77,8 @@ func openReadOnly(given Config) (_ *Reader, err error) {
 	return r, nil
 }
 
-// Close releases the directory. Later calls return ErrClosed. It is safe to call Close more than once.
+// Close releases the directory. Later calls return ErrClosed. It is safe to call Close more than
+// once.
 func (r *Reader) Close() error {
 	r.closing.Do(func() {
 		r.closed.Store(true)
@@ -103,7 +107,8 @@ func (r *Reader) revision(ctx context.Context, o kv.ReadOptions) (Revision, erro
 	return o.Revision, st.Check(o.Revision)
 }
 
-// Revision is like DB.Revision. No revision is added, so AtLeast with a later one returns ErrFutureRevision, here and in all other reads.
+// Revision is like DB.Revision. No revision is added, so AtLeast with a later one returns
+// ErrFutureRevision, here and in all other reads.
 func (r *Reader) Revision(ctx context.Context, opts ...ReadOption) (Revision, error) {
 	rev, err := r.revision(ctx, readOptions(opts))
 	if err != nil {

@@ -144,8 +144,8 @@ func TestAbandonedTxnStopsReading(t *testing.T) {
 	})
 }
 
-// TestWaitingReadsHoldNoWorker queues more calls than there are workers. The cause with which they are canceled must
-// not be taken for an error of the disk.
+// TestWaitingReadsHoldNoWorker queues more calls than there are workers. The cause with which they
+// are canceled must not be taken for an error of the disk.
 func TestWaitingReadsHoldNoWorker(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {

@@ -5,7 +5,8 @@
 //
 //	db, err := replkv.Open(replkv.Config{Dir: "data", Archive: archive.Config{Bucket: archive.Dir("/mnt/backup")}})
 //
-// The module github.com/replkv/replkv/offsite has a Bucket for S3, and a [Cipher]. docs/backup.md is the manual.
+// The module github.com/replkv/replkv/offsite has a Bucket for S3, and a [Cipher]. docs/backup.md
+// is the manual.
 package archive
 
 import (
@@ -18,33 +19,40 @@ import (
 
 // Config configures a member's archive. Give it to all members that can become the leader.
 type Config struct {
-	// Bucket is where the archive is kept. All members must reach the same one. nil turns the archive off.
+	// Bucket is where the archive is kept. All members must reach the same one. nil turns the
+	// archive off.
 	Bucket Bucket
-	// Cipher, if set, encrypts all data. The names of objects, which contain times and revisions, stay readable.
+	// Cipher, if set, encrypts all data. The names of objects, which contain times and revisions,
+	// stay readable.
 	Cipher Cipher
-	// Unencrypted lets a member without a Cipher go on with an archive that is encrypted. Otherwise it uploads
-	// nothing there, and is degraded while it leads.
+	// Unencrypted lets a member without a Cipher go on with an archive that is encrypted. Otherwise
+	// it uploads nothing there, and is degraded while it leads.
 	Unencrypted bool
-	// MaxLoss is how many seconds of acknowledged writes may be lost with the whole cluster, as long as the
-	// Bucket keeps up. The leader begins an upload after two fifths of it. Default 5 s, minimum 100 ms.
+	// MaxLoss is how many seconds of acknowledged writes may be lost with the whole cluster, as
+	// long as the Bucket keeps up. The leader begins an upload after two fifths of it. Default 5 s,
+	// minimum 100 ms.
 	//
-	// With the default, three idle members make about 720 listings an hour. A store that is always written to makes 1,800
-	// puts, up to 4,000 listings, and 1,800 deletions once the retention is reached, or more above 2 MiB of writes a second.
-	// Doubling MaxLoss halves the puts, the deletions, and up to 1,800 of the listings. RestoreEmpty in a cluster adds 360
-	// puts and 360 deletions. A bucket that keeps versions gets up to 52,000 delete markers a day.
+	// With the default, three idle members make about 720 listings an hour. A store that is always
+	// written to makes 1,800 puts, up to 4,000 listings, and 1,800 deletions once the retention is
+	// reached, or more above 2 MiB of writes a second. Doubling MaxLoss halves the puts, the
+	// deletions, and up to 1,800 of the listings. RestoreEmpty in a cluster adds 360 puts and 360
+	// deletions. A bucket that keeps versions gets up to 52,000 delete markers a day.
 	MaxLoss time.Duration
-	// Retention is how far back the archive can restore. A negative value keeps everything. Default 7 days,
-	// minimum 1 minute. Timelines that the cluster continues keep their own retention if it is longer.
+	// Retention is how far back the archive can restore. A negative value keeps everything. Default
+	// 7 days, minimum 1 minute. Timelines that the cluster continues keep their own retention if it
+	// is longer.
 	Retention time.Duration
-	// RestoreEmpty restores the newest data from the archive instead of founding an empty cluster. It is for disks
-	// that may be lost. A single member does so in Open. A larger cluster needs replkv.Config.Voters: once all founders
-	// are empty, and no member has left a sign of life in the archive for 30 s, one of them restores and the others
-	// join it. An empty store begins only if the archive can be listed and no cluster has used it. The Cipher must be able to decrypt.
-	// A single member's Close or Shutdown uploads its last writes, if the bucket accepts them in time. Stop the members of a larger
-	// cluster with Shutdown.
+	// RestoreEmpty restores the newest data from the archive instead of founding an empty cluster.
+	// It is for disks that may be lost. A single member does so in Open. A larger cluster needs
+	// replkv.Config.Voters: once all founders are empty, and no member has left a sign of life in
+	// the archive for 30 s, one of them restores and the others join it. An empty store begins only
+	// if the archive can be listed and no cluster has used it. The Cipher must be able to decrypt.
+	// A single member's Close or Shutdown uploads its last writes, if the bucket accepts them in
+	// time. Stop the members of a larger cluster with Shutdown.
 	RestoreEmpty bool
-	// Timeline makes RestoreEmpty take this timeline or its newest continuation, and ignore all other branches. With
-	// replkv.Config.WallClockTTL, the downtime before such a restore does not count.
+	// Timeline makes RestoreEmpty take this timeline or its newest continuation, and ignore all
+	// other branches. With replkv.Config.WallClockTTL, the downtime before such a restore does not
+	// count.
 	Timeline string
 }
 
@@ -54,7 +62,8 @@ type Source struct {
 	Cipher Cipher // needed if the archive is encrypted
 	// Timeline names the branch to follow. It is needed if the archive has several; see ErrFork.
 	Timeline string
-	// Continuations extends Timeline to the timelines that continue it, so that the name stays valid after a restore.
+	// Continuations extends Timeline to the timelines that continue it, so that the name stays
+	// valid after a restore.
 	Continuations bool
 	// Revision selects the data as of exactly this revision.
 	Revision kv.Revision
@@ -63,8 +72,8 @@ type Source struct {
 }
 
 var (
-	// ErrNoPoint means that the archive cannot restore the requested revision or time. If an object is damaged,
-	// the error also matches replkv.ErrCorrupt.
+	// ErrNoPoint means that the archive cannot restore the requested revision or time. If an object
+	// is damaged, the error also matches replkv.ErrCorrupt.
 	ErrNoPoint = errors.New("the archive cannot restore this point")
 	// ErrFork means that the archive has several branches, and that Source.Timeline must name one.
 	ErrFork = errors.New("the archive has several branches")
@@ -87,26 +96,27 @@ type Span struct {
 	To   Point `json:"to"`
 }
 
-// ClockJump means that the times in the log go back, because a clock was set or a leader's clock was wrong.
-// A time near the jump may be ambiguous. Revisions never are.
+// ClockJump means that the times in the log go back, because a clock was set or a leader's clock
+// was wrong. A time near the jump may be ambiguous. Revisions never are.
 type ClockJump struct {
 	Before kv.Revision   `json:"before"` // the jump lies shortly before this revision
 	Back   time.Duration `json:"backNanoseconds"`
 }
 
-// Timeline is the part of an archive that one cluster has written. A cluster that is restored, or founded
-// again, begins a new one.
+// Timeline is the part of an archive that one cluster has written. A cluster that is restored, or
+// founded again, begins a new one.
 type Timeline struct {
 	Name string `json:"name"`
-	// Parent names the timeline that the cluster was restored from, and Origin is the point. Parent may have
-	// been deleted. Both are zero for a cluster that was founded in another way.
+	// Parent names the timeline that the cluster was restored from, and Origin is the point. Parent
+	// may have been deleted. Both are zero for a cluster that was founded in another way.
 	Parent string `json:"parent,omitempty"`
 	Origin Point  `json:"origin,omitzero"`
-	// Continued is true if another timeline goes on from the end of this one. Retired is true if it has been given up;
-	// see replkv.RetireTimelines. All others are branches.
+	// Continued is true if another timeline goes on from the end of this one. Retired is true if it
+	// has been given up; see replkv.RetireTimelines. All others are branches.
 	Continued bool `json:"continued"`
 	Retired   bool `json:"retired,omitempty"`
-	// Rivals names the timelines that were written at the same time as this one, and have not been retired.
+	// Rivals names the timelines that were written at the same time as this one, and have not been
+	// retired.
 	Rivals []string `json:"rivals,omitempty"`
 	// Spans lists what can be restored, oldest first. Between two spans is a gap.
 	Spans      []Span      `json:"spans"`
@@ -125,8 +135,8 @@ type Restored struct {
 	ClockJumps []ClockJump `json:"clockJumps,omitempty"` // of the timeline
 }
 
-// Status describes a member's work on its archive. Lag, Newest and Base are set only on the leader, and
-// count only what a listing of the archive has shown.
+// Status describes a member's work on its archive. Lag, Newest and Base are set only on the leader,
+// and count only what a listing of the archive has shown.
 type Status struct {
 	Enabled   bool
 	Uploading bool // this member is the leader
@@ -134,12 +144,14 @@ type Status struct {
 	Timeline string
 	// Lag is how many seconds of writes the archive may lack. It is 0 if it has everything.
 	Lag time.Duration
-	// Newest is the newest point that can be restored, and Base is the full backup that a restore of it begins with,
-	// which has been read back and verified. Both are zero if there is none.
+	// Newest is the newest point that can be restored, and Base is the full backup that a restore
+	// of it begins with, which has been read back and verified. Both are zero if there is none.
 	Newest, Base Point
-	// Gaps counts how often, since Open, the archive has lost data, or the log has no longer had the entries that it needed.
+	// Gaps counts how often, since Open, the archive has lost data, or the log has no longer had
+	// the entries that it needed.
 	Gaps int
-	// Err is why the latest attempt to upload or to delete has failed, or why a restore would not give this cluster's
-	// data, or nil. It matches ErrFork if another cluster writes into the archive. The member keeps trying.
+	// Err is why the latest attempt to upload or to delete has failed, or why a restore would not
+	// give this cluster's data, or nil. It matches ErrFork if another cluster writes into the
+	// archive. The member keeps trying.
 	Err error
 }

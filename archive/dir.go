@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// Dir returns a Bucket that keeps each object in a file below a directory. Put creates the directory. A
-// cluster needs a directory that all members share, such as an NFS mount.
+// Dir returns a Bucket that keeps each object in a file below a directory. Put creates the
+// directory. A cluster needs a directory that all members share, such as an NFS mount.
 func Dir(name string) Bucket {
 	return &interruptible{inner: dir(filepath.Clean(name)), calls: make(chan struct{}, maxCalls)}
 }
@@ -27,7 +27,8 @@ type dir string
 const (
 	// partialDir contains the files that are being written.
 	partialDir = ".partial"
-	// abandonedAfter is how long a file may stay there unchanged before it counts as the remains of a crash.
+	// abandonedAfter is how long a file may stay there unchanged before it counts as the remains of
+	// a crash.
 	abandonedAfter = time.Hour
 )
 

@@ -9,7 +9,8 @@ import (
 // maxCalls limits the threads that a dead file system can hold.
 const maxCalls = 32
 
-// interruptible makes the calls of a dir return when their context is done. They go on in the background.
+// interruptible makes the calls of a dir return when their context is done. They go on in the
+// background.
 type interruptible struct {
 	inner dir
 	calls chan struct{}

@@ -28,9 +28,9 @@ func (c *Client) Add(ctx context.Context, key string, delta int64, opts ...kv.Se
 	return res.GetSum(), explainUnknown(err)
 }
 
-// explainUnknown turns the answer of a member of format 1 to an operation that it does not know into
-// kv.ErrUpgradeNeeded. Such a member reports "no operation", and this package never sends an empty
-// operation.
+// explainUnknown turns the answer of a member of format 1 to an operation that it does not know
+// into kv.ErrUpgradeNeeded. Such a member reports "no operation", and this package never sends an
+// empty operation.
 func explainUnknown(err error) error {
 	e, ok := errors.AsType[*kv.Error](err)
 	if ok && errors.Is(err, kv.ErrInvalidArgument) && strings.HasSuffix(e.Err.Error(), "invalid argument: no operation") {

@@ -19,17 +19,19 @@ const callPatience = time.Second
 // mostAllowance limits how much longer a busy process waits before it takes a link for broken.
 const mostAllowance = 4 * time.Second
 
-// firstResend is how long a brief call through the only endpoint may wait while probes are answered at once. A proxy
-// sends each call to any member, so that call may be with one that is cut off.
+// firstResend is how long a brief call through the only endpoint may wait while probes are answered
+// at once. A proxy sends each call to any member, so that call may be with one that is cut off.
 const firstResend = 3 * time.Second
 
-// brief contains the calls that a working member answers quickly. Others, such as Count, may take any time.
+// brief contains the calls that a working member answers quickly. Others, such as Count, may take
+// any time.
 var brief = map[string]bool{"Get": true, "GetMany": true, "Revision": true, "Write": true, "OpenSession": true, "KeepAlive": true, "KeepAliveOnce": true, "Watch": true}
 
-// attempt is like link.try, but gives up if the link no longer works while another one does. It then
-// returns the endpoint of that one along with the error. A slow call alone is no reason to give up: the
-// server may be busy, and no member responds during an election. The first check takes place after
-// patience or callPatience, whichever is shorter. Unless resend is 0, it also gives up after that time, if twice as much is left; see firstResend.
+// attempt is like link.try, but gives up if the link no longer works while another one does. It
+// then returns the endpoint of that one along with the error. A slow call alone is no reason to
+// give up: the server may be busy, and no member responds during an election. The first check takes
+// place after patience or callPatience, whichever is shorter. Unless resend is 0, it also gives up
+// after that time, if twice as much is left; see firstResend.
 func (c *Client) attempt(ctx context.Context, h *hold, patience, resend time.Duration, fn call) (*endpoint, *kv.Error) {
 	patience = max(time.Millisecond, min(patience, callPatience))
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -57,8 +59,8 @@ func (c *Client) attempt(ctx context.Context, h *hold, patience, resend time.Dur
 	return silent.better, &kv.Error{Outcome: err.Outcome, Err: silent.error}
 }
 
-// leaveIfSilent probes l. Unless that works within patience, it looks for a better link, as leave does. A late answer ends
-// the search, because the others are then no faster.
+// leaveIfSilent probes l. Unless that works within patience, it looks for a better link, as leave
+// does. A late answer ends the search, because the others are then no faster.
 func (c *Client) leaveIfSilent(ctx context.Context, l *link, patience time.Duration) (better *endpoint, works bool) {
 	allowed := patience + busy.MeasureAllowance(mostAllowance)
 	search, end := context.WithCancelCause(ctx)
@@ -83,8 +85,9 @@ type silentError struct {
 	better *endpoint // an endpoint that works
 }
 
-// leave makes the next call start at a link that works, instead of l. It prefers other endpoints to a new connection. It
-// returns the endpoint, or nil if it finds none. refused is true if the member at l has said that it stops.
+// leave makes the next call start at a link that works, instead of l. It prefers other endpoints to
+// a new connection. It returns the endpoint, or nil if it finds none. refused is true if the member
+// at l has said that it stops.
 func (c *Client) leave(ctx context.Context, l *link, patience time.Duration, refused bool) (better *endpoint) {
 	if ctx.Err() != nil {
 		return nil

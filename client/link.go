@@ -24,8 +24,8 @@ type link struct {
 	conn *grpc.ClientConn
 	rpc  services
 	why  atomic.Pointer[errUnreachable] // why the latest connection attempt failed
-	// batchOptions says whether the latest member that has told a revision on this link accepts read
-	// options in a GetMany. It is nil if none has.
+	// batchOptions says whether the latest member that has told a revision on this link accepts
+	// read options in a GetMany. It is nil if none has.
 	batchOptions atomic.Pointer[bool]
 
 	// endpoint.mu protects these.
@@ -55,9 +55,9 @@ func (l *link) connect(ctx context.Context, patience time.Duration) *errUnreacha
 		if l.e.credential != nil {
 			l.unreachable(caller) // records the reason for callers that give up during the wait
 		}
-		// The state changes only when an attempt succeeds, and the next attempt starts within half a
-		// second. gRPC's ResetConnectBackoff would start one immediately, but it has a data race that can
-		// crash the process.
+		// The state changes only when an attempt succeeds, and the next attempt starts within half
+		// a second. gRPC's ResetConnectBackoff would start one immediately, but it has a data race
+		// that can crash the process.
 		again, cancel := context.WithTimeout(ctx, connectPatience)
 		l.conn.WaitForStateChange(again, connectivity.TransientFailure)
 		cancel()
@@ -103,7 +103,8 @@ func (l *link) try(ctx context.Context, h *hold, fn call) *kv.Error {
 	return out
 }
 
-// works reads the revision, because a member can answer this request only if it can reach the leader.
+// works reads the revision, because a member can answer this request only if it can reach the
+// leader.
 func (l *link) works(ctx context.Context, patience time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()

@@ -24,7 +24,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// behind returns a client whose calls pass through a web server. front may answer in place of the member.
+// behind returns a client whose calls pass through a web server. front may answer in place of the
+// member.
 func behind(t *testing.T, f *kvtest.Fake, web *http.Server, front func(w http.ResponseWriter, pass func())) *Client {
 	member := grpc.NewServer()
 	w := newWorld()
@@ -136,7 +137,8 @@ func TestWatchesLeaveRoom(t *testing.T) {
 	}
 }
 
-// TestOneAddressLeadsElsewhere has a balancer that gives the first connection to a, and all later ones to b.
+// TestOneAddressLeadsElsewhere has a balancer that gives the first connection to a, and all later
+// ones to b.
 func TestOneAddressLeadsElsewhere(t *testing.T) {
 	for name, fault := range map[string]func(context.Context, string) error{
 		"cut off":  func(ctx context.Context, _ string) error { <-ctx.Done(); return kv.ErrNoLeader },

@@ -17,9 +17,10 @@ func readOptions(opts []kv.ReadOption) kv.ReadOptions {
 	return o
 }
 
-// withReadOptions calls send with the protocol's form of o. Members before v0.7.0 refuse AtLeast together with
-// Local or MaxStaleness, so it leaves out the option that adds nothing. If both options matter and the member
-// refuses them, it asks for a revision that is recent enough, and calls send again with only AtLeast.
+// withReadOptions calls send with the protocol's form of o. Members before v0.7.0 refuse AtLeast
+// together with Local or MaxStaleness, so it leaves out the option that adds nothing. If both
+// options matter and the member refuses them, it asks for a revision that is recent enough, and
+// calls send again with only AtLeast.
 func (c *Client) withReadOptions(ctx context.Context, o kv.ReadOptions, send func(*replkvv1.ReadOptions) error) error {
 	if o.AtLeast <= 0 || (o.Local && o.MaxStaleness != 0) { // the member reports invalid options
 		return send(readToProto(o))

@@ -12,11 +12,12 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// line is what the waiters of this process know about one queue. They share it, so that one scan serves all of them.
-// Otherwise n waiters would each read n keys.
+// line is what the waiters of this process know about one queue. They share it, so that one scan
+// serves all of them. Otherwise n waiters would each read n keys.
 //
-// It relies on two facts: no place ever enters ahead of an existing one, and a place that is gone never comes back.
-// So what the line knows can be outdated only by containing too much, and a waiter checks the places that it uses.
+// It relies on two facts: no place ever enters ahead of an existing one, and a place that is gone
+// never comes back. So what the line knows can be outdated only by containing too much, and a
+// waiter checks the places that it uses.
 type line struct {
 	users    int           // protected by lines.Mutex
 	scanning chan struct{} // holds a value during a scan; capacity 1
@@ -47,7 +48,8 @@ var lines = struct {
 	m map[lineKey]*line
 }{m: map[lineKey]*line{}}
 
-// joinLine adds a place to the line of its queue. The caller must call leave when it no longer waits.
+// joinLine adds a place to the line of its queue. The caller must call leave when it no longer
+// waits.
 func joinLine(store kv.KV, q queue, me spot) (l *line, leave func()) {
 	l, leave = &line{scanning: make(chan struct{}, 1)}, func() {}
 	if reflect.ValueOf(store).Comparable() { // a program's own implementation may not be
@@ -73,10 +75,12 @@ func joinLine(store kv.KV, q queue, me spot) (l *line, leave func()) {
 	return l, leave
 }
 
-// mostChecked is how many places a waiter checks one by one. If all of them are gone, it scans the queue.
+// mostChecked is how many places a waiter checks one by one. If all of them are gone, it scans the
+// queue.
 const mostChecked = 16
 
-// before returns the nearest known places ahead of me. all is true if no other place can be ahead of me.
+// before returns the nearest known places ahead of me. all is true if no other place can be ahead
+// of me.
 func (l *line) before(me spot) (spots []spot, all bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -112,8 +116,8 @@ func (l *line) learn(spots []spot, rev kv.Revision) {
 	l.spots, l.through = slices.Concat(spots, l.spots[newer:]), rev
 }
 
-// ahead returns the key of a place ahead of me, and a revision at which that existed. The key is empty if me is first
-// in the queue. It returns errDeleted if me is gone.
+// ahead returns the key of a place ahead of me, and a revision at which that existed. The key is
+// empty if me is first in the queue. It returns errDeleted if me is gone.
 func (l *line) ahead(ctx context.Context, store kv.KV, q queue, me spot) (key string, rev kv.Revision, err error) {
 	before := l.scanned()
 	if key, rev, ok, err := l.check(ctx, store, q, me); ok || err != nil {
@@ -138,7 +142,8 @@ func (l *line) ahead(ctx context.Context, store kv.KV, q queue, me spot) (key st
 	return key, rev, err
 }
 
-// check is like ahead, but reads only the nearest known places. ok is false if they do not give the answer.
+// check is like ahead, but reads only the nearest known places. ok is false if they do not give the
+// answer.
 func (l *line) check(ctx context.Context, store kv.KV, q queue, me spot) (key string, rev kv.Revision, ok bool, err error) {
 	spots, all := l.before(me)
 	if len(spots) == 0 && !all {

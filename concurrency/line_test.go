@@ -13,7 +13,8 @@ import (
 	"github.com/replkv/replkv/replkvtest"
 )
 
-// scanCounter counts the scans of the queue. Waiters share what they read only if they use the same one.
+// scanCounter counts the scans of the queue. Waiters share what they read only if they use the same
+// one.
 type scanCounter struct {
 	concurrency.Store
 	scans atomic.Int64
@@ -30,8 +31,9 @@ type notComparable struct {
 	_ []byte
 }
 
-// TestManyWaiters lets callers wait for one lock through several stores, as if they were in several processes. Some of them
-// give up, also many in a row. The others must get the lock one at a time and in order, with few scans.
+// TestManyWaiters lets callers wait for one lock through several stores, as if they were in several
+// processes. Some of them give up, also many in a row. The others must get the lock one at a time
+// and in order, with few scans.
 func TestManyWaiters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const n = 150

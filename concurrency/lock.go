@@ -16,10 +16,10 @@ type LockConfig struct {
 	// TTL is how long others have to wait when the holder dies. The default is DefaultTTL. See
 	// Lessor.Grant for the allowed range.
 	TTL time.Duration
-	// Margin is the time that a holder has to stop its work if it is cut off from the store: Lock.Done
-	// is closed this long before another holder can begin. It is at most a third of TTL, and the
-	// default is a fifth. The lock survives outages shorter than (TTL - Margin) * 2/3, which is
-	// 8 s with the defaults.
+	// Margin is the time that a holder has to stop its work if it is cut off from the store:
+	// Lock.Done is closed this long before another holder can begin. It is at most a third of TTL,
+	// and the default is a fifth. The lock survives outages shorter than (TTL - Margin) * 2/3,
+	// which is 8 s with the defaults.
 	Margin time.Duration
 }
 
@@ -53,8 +53,8 @@ type Lock struct {
 // but one whose lease ends during the wait queues again.
 //
 // Acquire returns ErrInvalidArgument for an empty name or a wrong cfg, the errors of Lessor.Grant,
-// such as ErrNoLeader, and the cause of ctx if ctx is done. If it fails, the lock is not held, and it
-// is safe to retry. It then takes up to a second more to leave the queue.
+// such as ErrNoLeader, and the cause of ctx if ctx is done. If it fails, the lock is not held, and
+// it is safe to retry. It then takes up to a second more to leave the queue.
 func Acquire(ctx context.Context, store Store, name string, cfg LockConfig) (*Lock, error) {
 	for {
 		l, again, err := acquireOnce(ctx, store, name, cfg, (*Mutex).Lock)
@@ -78,11 +78,12 @@ func TryAcquire(ctx context.Context, store Store, name string, cfg LockConfig) (
 	return l, nil
 }
 
-// leaveTime is how long a failed call waits for its lease to be revoked, which then continues in the
-// background. Without the wait, a process that exits would block the queue for a TTL.
+// leaveTime is how long a failed call waits for its lease to be revoked, which then continues in
+// the background. Without the wait, a process that exits would block the queue for a TTL.
 const leaveTime = time.Second
 
-// acquireOnce calls take with a new session. again reports that it failed only because that session was lost.
+// acquireOnce calls take with a new session. again reports that it failed only because that session
+// was lost.
 func acquireOnce(ctx context.Context, store Store, name string, cfg LockConfig, take func(*Mutex, context.Context) (Token, error)) (l *Lock, again bool, err error) {
 	cfg, err = cfg.withDefaults()
 	if err = cmp.Or(checkName(name), err); err != nil {

@@ -1,11 +1,12 @@
-// Package encrypt encrypts values before they reach the store. That protects them in the log, the state, backups, the
-// archive, exports and the status page, and from the store's operators:
+// Package encrypt encrypts values before they reach the store. That protects them in the log, the
+// state, backups, the archive, exports and the status page, and from the store's operators:
 //
 //	c, err := encrypt.New(os.Getenv("REPLKV_ENCRYPTION_KEY")) // a text from "replkv secret"
 //	tokens := replkv.Table[Token]{Store: db, Prefix: "tokens/", Codec: c.Codec(nil)}
 //
-// Keys, sizes and indexed fields stay readable, and anyone who may write can still delete, swap or replay values. A lost
-// key is lost data. docs/security.md has the steps to turn encryption on, and to replace a key.
+// Keys, sizes and indexed fields stay readable, and anyone who may write can still delete, swap or
+// replay values. A lost key is lost data. docs/security.md has the steps to turn encryption on, and
+// to replace a key.
 package encrypt
 
 import (
@@ -33,14 +34,15 @@ import (
 var (
 	// ErrWrongKey means that the value was encrypted with a key that is not in the list.
 	ErrWrongKey = sealed.ErrWrongKey
-	// ErrNotEncrypted means that the value is not encrypted, and that the list does not have the word "plain".
+	// ErrNotEncrypted means that the value is not encrypted, and that the list does not have the
+	// word "plain".
 	ErrNotEncrypted = sealed.ErrNotEncrypted
 	// ErrChanged means that the value has been changed or cut short since it was encrypted.
 	ErrChanged = sealed.ErrChanged
 )
 
-// A value is sealed.Magic, the version, the key's ID, the salt, and the output of AES-GCM, which authenticates all that
-// precedes it. docs/internals/format.md has the details.
+// A value is sealed.Magic, the version, the key's ID, the salt, and the output of AES-GCM, which
+// authenticates all that precedes it. docs/internals/format.md has the details.
 const (
 	version     = 1
 	idAt        = len(sealed.Magic) + 1
@@ -51,7 +53,8 @@ const (
 const (
 	plainWord = "plain"
 	minKey    = 32 // characters. Anyone who has a value can test guesses, so a key must be random
-	// publicKey stands for plainWord. It wraps the rare plain value that looks like an encrypted one.
+	// publicKey stands for plainWord. It wraps the rare plain value that looks like an encrypted
+	// one.
 	publicKey = "replkv encrypt: this key protects nothing"
 )
 
@@ -65,13 +68,15 @@ type key struct {
 	expand func(info string, bytes int) ([]byte, error)
 }
 
-// emptyEntry matches a list such as "$NEW,plain" without the variable, in which another key would come first.
+// emptyEntry matches a list such as "$NEW,plain" without the variable, in which another key would
+// come first.
 var emptyEntry = regexp.MustCompile(`(\A[\x{feff}"'\[\s]*|[,;][ \t]*)[,;]`)
 
 // comment matches what input.Secrets ignores.
 var comment = regexp.MustCompile(`(?m)^[\x{feff} \t]*#.*\n?|[ \t]#.*`)
 
-// lacksKey reports whether a key is missing from a text with these entries. Only the word alone turns encryption off.
+// lacksKey reports whether a key is missing from a text with these entries. Only the word alone
+// turns encryption off.
 func lacksKey(text string, entries []string) bool {
 	text = comment.ReplaceAllString(text, "")
 	if !slices.ContainsFunc(entries, func(e string) bool { return e != plainWord }) {
@@ -80,11 +85,13 @@ func lacksKey(text string, entries []string) bool {
 	return emptyEntry.MatchString(text)
 }
 
-// New returns a Cipher for one or more keys, which commas, spaces or line ends separate. The first key encrypts, and all
-// decrypt. A key has at least 32 characters, and must be random: generate it with "replkv secret". The word "plain" in
-// the list stands for values that are not encrypted. Errors never show a key.
+// New returns a Cipher for one or more keys, which commas, spaces or line ends separate. The first
+// key encrypts, and all decrypt. A key has at least 32 characters, and must be random: generate it
+// with "replkv secret". The word "plain" in the list stands for values that are not encrypted.
+// Errors never show a key.
 //
-// New reads no file and no variable. If a key is a path, or a placeholder such as ${NAME}, it warns through [slog.Default].
+// New reads no file and no variable. If a key is a path, or a placeholder such as ${NAME}, it warns
+// through [slog.Default].
 func New(keys string) (*Cipher, error) {
 	list, err := input.Keys(keys)
 	if err == nil && lacksKey(keys, list) {
@@ -126,8 +133,9 @@ func derive(text string) (*key, error) {
 	return k, err
 }
 
-// forValue returns AES-256-GCM with the key of one value. Each value has its own key, because a key of GCM may be used
-// for only 2^32 random nonces. FIPS 140 mode does not let the caller choose the nonce.
+// forValue returns AES-256-GCM with the key of one value. Each value has its own key, because a key
+// of GCM may be used for only 2^32 random nonces. FIPS 140 mode does not let the caller choose the
+// nonce.
 func (k *key) forValue(header []byte) (cipher.AEAD, error) {
 	secret, err := k.expand("value key "+string(header[saltAt:headerBytes]), 32)
 	if err != nil {
@@ -140,8 +148,8 @@ func (k *key) forValue(header []byte) (cipher.AEAD, error) {
 	return cipher.NewGCMWithRandomNonce(block)
 }
 
-// Encrypt returns plain encrypted with the first key, which makes it 57 bytes longer. Each call gives another result. If
-// the first key is "plain", it returns a copy.
+// Encrypt returns plain encrypted with the first key, which makes it 57 bytes longer. Each call
+// gives another result. If the first key is "plain", it returns a copy.
 func (c *Cipher) Encrypt(plain []byte) []byte {
 	k := c.keys[0]
 	if k.plain && !sealed.Is(plain) {
@@ -157,8 +165,9 @@ func (c *Cipher) Encrypt(plain []byte) []byte {
 	return gcm.Seal(out, nil, plain, header[:])
 }
 
-// Decrypt returns the value that Encrypt was given, as a new slice. It returns ErrWrongKey, ErrChanged or ErrNotEncrypted
-// if it cannot. An encrypted value is never taken for a plain one, unless its first four bytes have been changed.
+// Decrypt returns the value that Encrypt was given, as a new slice. It returns ErrWrongKey,
+// ErrChanged or ErrNotEncrypted if it cannot. An encrypted value is never taken for a plain one,
+// unless its first four bytes have been changed.
 func (c *Cipher) Decrypt(data []byte) ([]byte, error) {
 	switch {
 	case sealed.Is(data):
@@ -187,17 +196,20 @@ func (c *Cipher) Decrypt(data []byte) ([]byte, error) {
 	return nil, err
 }
 
-// IsEncrypted reports whether a value looks like a result of Encrypt with a key. It needs no key, and verifies nothing.
+// IsEncrypted reports whether a value looks like a result of Encrypt with a key. It needs no key,
+// and verifies nothing.
 //
-// The command replkv and the status page show such a value as "encrypted", with its size. A pipe or a file gets the
-// encrypted bytes.
+// The command replkv and the status page show such a value as "encrypted", with its size. A pipe or
+// a file gets the encrypted bytes.
 func IsEncrypted(value []byte) bool { return sealed.Is(value) }
 
-// Codec returns a codec for tables and queues that encrypts the output of inner. If inner is nil, it uses their default, JSON.
+// Codec returns a codec for tables and queues that encrypts the output of inner. If inner is nil,
+// it uses their default, JSON.
 //
-// Do not write a codec that calls Decrypt itself, because every value that it cannot decode would look like a wrong key. A
-// process with the wrong keys removes no index rows of existing records. It uses up no attempts of jobs, as long as their
-// functions return or wrap ErrWrongKey or ErrNotEncrypted.
+// Do not write a codec that calls Decrypt itself, because every value that it cannot decode would
+// look like a wrong key. A process with the wrong keys removes no index rows of existing records.
+// It uses up no attempts of jobs, as long as their functions return or wrap ErrWrongKey or
+// ErrNotEncrypted.
 func (c *Cipher) Codec(inner kv.Codec) kv.Codec {
 	if inner == nil {
 		inner = jsonvalue.Codec{}

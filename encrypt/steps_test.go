@@ -43,7 +43,8 @@ func (p *program) rollOut(t *testing.T, keys ...string) {
 	p.serve(t)
 }
 
-// TestStepsLeaveNothingBehind follows docs/security.md to turn encryption on, and then to replace the key.
+// TestStepsLeaveNothingBehind follows docs/security.md to turn encryption on, and then to replace
+// the key.
 func TestStepsLeaveNothingBehind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, ctx := replkvtest.Open(t), t.Context()

@@ -40,8 +40,9 @@ func (s *server) ask(ctx context.Context, a replkv.Access) error {
 
 type askedKey struct{}
 
-// authorized runs a method. If the method returns without asking the application, for example because
-// the request is invalid, authorized asks, so that a refused caller receives nothing but the refusal.
+// authorized runs a method. If the method returns without asking the application, for example
+// because the request is invalid, authorized asks, so that a refused caller receives nothing but
+// the refusal.
 func (s *server) authorized(ctx context.Context, op string, method func(context.Context) error) error {
 	if s.Authorize == nil {
 		return method(ctx)
@@ -60,8 +61,8 @@ func (s *server) still(ctx context.Context, op string, ranges ...replkv.Range) e
 	return grpcError(ctx, s.guard.may(ctx, replkv.Access{Kind: replkv.AccessRead, Op: op, Ranges: ranges}))
 }
 
-// permit is a watch's permission to read its keys. A member that lags behind may accept a watch of a
-// user who has been deleted, so the permission is checked again whenever the users have changed.
+// permit is a watch's permission to read its keys. A member that lags behind may accept a watch of
+// a user who has been deleted, so the permission is checked again whenever the users have changed.
 type permit struct {
 	guard   *guard
 	keys    replkv.Range
@@ -120,8 +121,8 @@ func (s *server) mayLease(ctx context.Context, op string, id int64) error {
 	return s.may(ctx, replkv.AccessWrite, op, keyRanges(info.Keys)...)
 }
 
-// mayLease returns an error unless the caller may write all keys of a lease. It reads one key for each of the
-// caller's permissions, so its cost does not depend on the size of the lease.
+// mayLease returns an error unless the caller may write all keys of a lease. It reads one key for
+// each of the caller's permissions, so its cost does not depend on the size of the lease.
 func (g *guard) mayLease(ctx context.Context, id replkv.LeaseID) error {
 	u, err := g.users(ctx, replkv.MaxStaleness(maxUsersAge))
 	if err != nil || u.may(ctx, replkv.Access{Kind: replkv.AccessAdmin}) == nil {
@@ -150,8 +151,8 @@ func (g *guard) mayLease(ctx context.Context, id replkv.LeaseID) error {
 	return err
 }
 
-// writableFrom returns the longest range that begins with key and lies within one of the user's permissions to
-// write. If there is none, it returns the key alone.
+// writableFrom returns the longest range that begins with key and lies within one of the user's
+// permissions to write. If there is none, it returns the key alone.
 func (u *users) writableFrom(user, key string) replkv.Range {
 	longest, end := replkv.Key(key), key
 	for _, role := range u.table.Users[user].GetRoles() {

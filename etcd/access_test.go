@@ -48,7 +48,8 @@ func serveWith(t *testing.T, db *replkv.DB, o etcd.Options, opts ...grpc.ServerO
 	return l.Addr().String(), s
 }
 
-// enableUsers creates the users root and ann with full access, and returns a ctx with the token of each.
+// enableUsers creates the users root and ann with full access, and returns a ctx with the token of
+// each.
 func enableUsers(t *testing.T, addr string) (root, ann context.Context) {
 	c, ctx := connect(t, addr), within(t, 30*time.Second)
 	must[*clientv3.AuthRoleAddResponse](t)(c.RoleAdd(ctx, "root"))

@@ -17,7 +17,8 @@ import (
 
 // This file decides which of etcd's calls appear in the audit log.
 
-// administration lists the calls that change the cluster or its users. The store itself logs compactions.
+// administration lists the calls that change the cluster or its users. The store itself logs
+// compactions.
 var administration = []string{"AuthEnable", "AuthDisable", "UserAdd", "UserDelete", "UserChangePassword", "UserGrantRole", "UserRevokeRole",
 	"RoleAdd", "RoleDelete", "RoleGrantPermission", "RoleRevokePermission", "MemberAdd", "MemberRemove", "MemberUpdate", "MemberPromote", "MoveLeader", "Defragment"}
 
@@ -57,7 +58,8 @@ func (s *server) auditRefusal(ctx context.Context, op string, request any, err e
 	return true
 }
 
-// beginCall prepares the context of a call. user returns the name of its caller, or "". It looks that up only once.
+// beginCall prepares the context of a call. user returns the name of its caller, or "". It looks
+// that up only once.
 func (s *server) beginCall(ctx context.Context) (_ context.Context, user func() string) {
 	ctx = s.guard.expiry.beginCall(ctx)
 	user = sync.OnceValue(func() string {
@@ -73,7 +75,8 @@ func (s *server) beginCall(ctx context.Context) (_ context.Context, user func() 
 	return s.audit.WithUser(ctx, user), user
 }
 
-// beginOperation is like beginCall for replkv's admin service, which also accepts a password in place of a token.
+// beginOperation is like beginCall for replkv's admin service, which also accepts a password in
+// place of a token.
 func (s *server) beginOperation(ctx context.Context) context.Context {
 	if name, _, given := basicAuth(ctx); given {
 		return s.audit.WithUser(ctx, func() string { return name })
@@ -82,7 +85,8 @@ func (s *server) beginOperation(ctx context.Context) context.Context {
 	return ctx
 }
 
-// subject returns the attributes for what a request is about. It names each field, so that none can be a password or a value.
+// subject returns the attributes for what a request is about. It names each field, so that none can
+// be a password or a value.
 func subject(request any) (args []any) {
 	if r, ok := request.(interface{ GetName() string }); ok {
 		args = append(args, "name", r.GetName())
@@ -126,8 +130,9 @@ func (s *server) auditRead(ctx context.Context, op string, keys replkv.Range) {
 	s.audit.Bulk(ctx, "range read", "op", op, "keys", keys)
 }
 
-// auditBulk logs a call that has read or deleted many keys. After an error, a deletion may still take effect, in either branch.
-// It returns how many keys the call has read that have no line of their own.
+// auditBulk logs a call that has read or deleted many keys. After an error, a deletion may still
+// take effect, in either branch. It returns how many keys the call has read that have no line of
+// their own.
 func (s *server) auditBulk(ctx context.Context, op string, request, response any, err error) (read int) {
 	switch r := request.(type) {
 	case *pb.RangeRequest:

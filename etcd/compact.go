@@ -38,9 +38,10 @@ func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.Co
 	return &pb.CompactionResponse{Header: s.header(newest)}, nil
 }
 
-// makeWatchable lets a client watch from the revision that its read is about to return. etcd's watch includes the
-// events of that revision, which are gone after a restore and in the case of holdsSpace. To skip them would hide
-// deletions from a client that resumes a watch. So makeWatchable moves on to a revision that has no visible events.
+// makeWatchable lets a client watch from the revision that its read is about to return. etcd's
+// watch includes the events of that revision, which are gone after a restore and in the case of
+// holdsSpace. To skip them would hide deletions from a client that resumes a watch. So
+// makeWatchable moves on to a revision that has no visible events.
 //
 // If that fails, the read must still succeed, and the next one tries again.
 func (s *server) makeWatchable(ctx context.Context) {
@@ -64,9 +65,9 @@ func (s *server) makeWatchable(ctx context.Context) {
 // keptBytes is how much data the extra revision of Compact may hold, apart from a single value.
 const keptBytes = 1 << 20
 
-// holdsSpace reports whether the events at rev cost too much to keep. They keep everything that rev has
-// deleted or replaced on disk, whereas etcd frees that. Operators rely on it when they delete a large range
-// and compact at the newest revision.
+// holdsSpace reports whether the events at rev cost too much to keep. They keep everything that rev
+// has deleted or replaced on disk, whereas etcd frees that. Operators rely on it when they delete a
+// large range and compact at the newest revision.
 func (s *server) holdsSpace(ctx context.Context, rev replkv.Revision) bool {
 	if s.db.Status().QuotaExceeded {
 		return true
@@ -84,8 +85,8 @@ func (s *server) holdsSpace(ctx context.Context, rev replkv.Revision) bool {
 	return size > keptBytes && len(events) > 1
 }
 
-// Defragment returns when this member has freed the space of the compacted history. The member keeps
-// serving in the meantime.
+// Defragment returns when this member has freed the space of the compacted history. The member
+// keeps serving in the meantime.
 func (s *maintenanceServer) Defragment(ctx context.Context, _ *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
 	if err := s.may(ctx, replkv.AccessAdmin, "Defragment"); err != nil {
 		return nil, err

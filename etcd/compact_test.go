@@ -16,8 +16,8 @@ import (
 	"github.com/replkv/replkv/replkvtest"
 )
 
-// TestDefragment deletes a range, compacts at the revision of the deletion, and defragments. The space
-// must be back when Defragment returns, both before and after the quota is exceeded.
+// TestDefragment deletes a range, compacts at the revision of the deletion, and defragments. The
+// space must be back when Defragment returns, both before and after the quota is exceeded.
 func TestDefragment(t *testing.T) {
 	for _, quota := range []int64{0, 2 << 20} {
 		t.Run(fmt.Sprint("quota ", quota), func(t *testing.T) {
@@ -51,7 +51,8 @@ func TestDefragment(t *testing.T) {
 	}
 }
 
-// TestCompactKeepsSmallDeletion checks that a watch from the compacted revision still gets its events.
+// TestCompactKeepsSmallDeletion checks that a watch from the compacted revision still gets its
+// events.
 func TestCompactKeepsSmallDeletion(t *testing.T) {
 	addr := serve(t, replkvtest.Open(t), etcd.Options{})
 	c, ctx := connect(t, addr), within(t, time.Minute)
@@ -83,8 +84,8 @@ func TestCompactionInterval(t *testing.T) {
 	})
 }
 
-// TestCompactAtWatchLimit checks that the compacted revision stays readable on a member that has no room for
-// another watch.
+// TestCompactAtWatchLimit checks that the compacted revision stays readable on a member that has no
+// room for another watch.
 func TestCompactAtWatchLimit(t *testing.T) {
 	db := replkvtest.NewCluster(t, 1, replkvtest.WithConfig(func(_ int, cfg *replkv.Config) { cfg.MaxWatches = 1 })).DB(0)
 	c, ctx := connect(t, serve(t, db, etcd.Options{})), within(t, time.Minute)

@@ -10,18 +10,21 @@ import (
 	"github.com/replkv/replkv/internal/bridge"
 )
 
-// This file counts the keys that follow a page. Each response contains the exact number of keys in its range, so a client
-// that pages through a range would have all the rest counted again for each page. The server remembers where pages have
-// ended, and derives the next count from that.
+// This file counts the keys that follow a page. Each response contains the exact number of keys in
+// its range, so a client that pages through a range would have all the rest counted again for each
+// page. The server remembers where pages have ended, and derives the next count from that.
 
 const (
 	mostBookmarks    = 256
 	maxBookmarkBytes = 4 << 10 // of the two keys
-	// leastBookmarked is the number of keys below which counting them is about as cheap as using a bookmark.
+	// leastBookmarked is the number of keys below which counting them is about as cheap as using a
+	// bookmark.
 	leastBookmarked = 256
-	// changeCost is how many keys can be counted in the time that it takes to correct a count for one changed key.
+	// changeCost is how many keys can be counted in the time that it takes to correct a count for
+	// one changed key.
 	changeCost = 32
-	// bookmarkAge limits how long a count is carried forward, so that one from a state that was repaired since does not last.
+	// bookmarkAge limits how long a count is carried forward, so that one from a state that was
+	// repaired since does not last.
 	bookmarkAge = time.Minute
 )
 
@@ -38,8 +41,8 @@ type bookmarks struct {
 	list []bookmark // oldest first
 }
 
-// take removes and returns a bookmark that lies on a page of all that ends with last, or right before it. It prefers
-// the nearest revision.
+// take removes and returns a bookmark that lies on a page of all that ends with last, or right
+// before it. It prefers the nearest revision.
 func (b *bookmarks) take(all replkv.Range, last string, rev replkv.Revision) (m bookmark, ok bool) {
 	from, end, _ := all.Bounds()
 	b.mu.Lock()
@@ -72,7 +75,8 @@ func (b *bookmarks) put(m bookmark) {
 
 func distance(a, b replkv.Revision) int64 { return int64(max(a-b, b-a)) }
 
-// countAfter returns how many keys of all follow a page that ends with last. scan must read revision rev.
+// countAfter returns how many keys of all follow a page that ends with last. scan must read
+// revision rev.
 func (s *server) countAfter(ctx context.Context, scan scanner, rev replkv.Revision, all replkv.Range, last string) (n int64, err error) {
 	m, ok := s.bookmarks.take(all, last, rev)
 	if ok = ok && s.moveBookmark(ctx, &m, scan, rev, all); ok {
@@ -91,8 +95,9 @@ func (s *server) countAfter(ctx context.Context, scan scanner, rev replkv.Revisi
 	return m.rest, nil
 }
 
-// moveBookmark corrects m.rest for the keys that were created or deleted between m.rev and rev, which scan reads. It
-// returns false if counting is cheaper, or if the history cannot be read, for example because it was compacted.
+// moveBookmark corrects m.rest for the keys that were created or deleted between m.rev and rev,
+// which scan reads. It returns false if counting is cheaper, or if the history cannot be read, for
+// example because it was compacted.
 func (s *server) moveBookmark(ctx context.Context, m *bookmark, scan scanner, rev replkv.Revision, all replkv.Range) bool {
 	if m.rev == rev {
 		return true

@@ -43,8 +43,8 @@ var pageReaders = map[string]func(context.Context, *grpc.ClientConn, *pb.RangeRe
 	},
 }
 
-// TestCostOfPaging counts allocations, because the server makes one for each key that it looks at. Counting the rest for
-// each of these pages would take 100 for each key.
+// TestCostOfPaging counts allocations, because the server makes one for each key that it looks at.
+// Counting the rest for each of these pages would take 100 for each key.
 func TestCostOfPaging(t *testing.T) {
 	sweep.Alone(t, "counts the allocations of the whole process")
 	const keys, limit, most = 20_000, 100, 40
@@ -73,8 +73,8 @@ func TestCostOfPaging(t *testing.T) {
 	}
 }
 
-// TestCountsOfPages compares each page's count with a plain count, while keys come and go, the history is compacted, and
-// clients page through overlapping ranges at old and new revisions.
+// TestCountsOfPages compares each page's count with a plain count, while keys come and go, the
+// history is compacted, and clients page through overlapping ranges at old and new revisions.
 func TestCountsOfPages(t *testing.T) {
 	const keys = 1500
 	db, conn := withKeys(t, keys)

@@ -31,13 +31,13 @@ const (
 )
 
 // Import creates a new cluster from an etcd snapshot, which is a file written by "etcdctl snapshot
-// save". It also accepts the data directory of a stopped etcd, or its file member/snap/db, and then logs a warning if etcd's
-// log has or may have later writes. Like replkv.Restore, it fills cfg.Dir. InitialCluster must contain only this member, and
-// other members can join later.
+// save". It also accepts the data directory of a stopped etcd, or its file member/snap/db, and then
+// logs a warning if etcd's log has or may have later writes. Like replkv.Restore, it fills cfg.Dir.
+// InitialCluster must contain only this member, and other members can join later.
 //
 // The keys keep their revisions, versions and leases, and the leases keep their IDs and TTLs. The
-// history is not imported. The cluster's revision starts far above etcd's, so a client that uses an old
-// revision from etcd receives ErrCompacted.
+// history is not imported. The cluster's revision starts far above etcd's, so a client that uses an
+// old revision from etcd receives ErrCompacted.
 //
 // If a key or a lease exceeds a limit, Import returns ErrTooLarge with its name before it writes to
 // cfg.Dir. It sorts the keys, without their values, in os.TempDir.

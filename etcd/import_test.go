@@ -19,7 +19,8 @@ import (
 	"github.com/replkv/replkv/etcd"
 )
 
-// snapshotOf writes an etcd snapshot with one lease and the given changes, and compacted up to a revision.
+// snapshotOf writes an etcd snapshot with one lease and the given changes, and compacted up to a
+// revision.
 func snapshotOf(t *testing.T, lease, compacted int64, changes ...*mvccpb.KeyValue) string {
 	file := filepath.Join(t.TempDir(), "snapshot.db")
 	db := must[*bolt.DB](t)(bolt.Open(file, 0o600, &bolt.Options{NoSync: true}))
@@ -74,7 +75,8 @@ func TestImportRefuses(t *testing.T) {
 	}
 }
 
-// TestImportedStore checks that imported keys behave like any others, and that only their newest change counts.
+// TestImportedStore checks that imported keys behave like any others, and that only their newest
+// change counts.
 func TestImportedStore(t *testing.T) {
 	const compacted = 5e12 // above all changes, and above what a founding adds
 	cfg, ctx := replkv.Config{Dir: t.TempDir()}, t.Context()

@@ -33,8 +33,9 @@ func (r renewal) send(stream keepAliveStream) error {
 	return stream.Send(r.resp)
 }
 
-// LeaseKeepAlive answers in the order of the requests, as etcd does, except for the leases of replkv.TTL. Their keep-alives
-// wait for a commit, so they run concurrently, and hold up neither each other nor those of locks.
+// LeaseKeepAlive answers in the order of the requests, as etcd does, except for the leases of
+// replkv.TTL. Their keep-alives wait for a commit, so they run concurrently, and hold up neither
+// each other nor those of locks.
 func (s *leaseServer) LeaseKeepAlive(stream keepAliveStream) error {
 	var background sync.WaitGroup
 	defer background.Wait()
@@ -85,7 +86,8 @@ type keepAliveRequest struct {
 	err error
 }
 
-// receiveKeepAlives reads the stream in a goroutine, whose Recv returns once LeaseKeepAlive has returned.
+// receiveKeepAlives reads the stream in a goroutine, whose Recv returns once LeaseKeepAlive has
+// returned.
 func receiveKeepAlives(ctx context.Context, stream keepAliveStream) <-chan keepAliveRequest {
 	requests := make(chan keepAliveRequest)
 	go func() {

@@ -14,8 +14,8 @@ import (
 
 // execute is like commit, but has no limit on what t reads. t must not contain nested transactions.
 //
-// The limit bounds the work of a log entry. So if t exceeds it, execute commits only the comparisons and the
-// writes, and then reads from the history what t would have returned.
+// The limit bounds the work of a log entry. So if t exceeds it, execute commits only the
+// comparisons and the writes, and then reads from the history what t would have returned.
 func (s *server) execute(ctx context.Context, t replkv.Txn, a touched) (replkv.TxnResult, error) {
 	res, err := s.commit(ctx, t, a)
 	if !errors.Is(err, replkv.ErrTooLarge) || !slices.ContainsFunc(slices.Concat(t.Then, t.Else), returnsItems) {
@@ -73,8 +73,8 @@ func (s *server) replay(ctx context.Context, ops []replkv.Op, res replkv.TxnResu
 	return results, nil
 }
 
-// midTxn is the state between two operations of a transaction. A transaction changes each key at most
-// once, so a key is either as it was before the transaction, or as it is afterwards.
+// midTxn is the state between two operations of a transaction. A transaction changes each key at
+// most once, so a key is either as it was before the transaction, or as it is afterwards.
 type midTxn struct {
 	before, after scanner
 	done          []replkv.Op // the writes so far

@@ -18,7 +18,8 @@ import (
 	"github.com/replkv/replkv/replkvtest"
 )
 
-// withLeaseUser starts a server with the user ann, who may write some keys. leaseWith grants a lease, and attaches keys to it.
+// withLeaseUser starts a server with the user ann, who may write some keys. leaseWith grants a
+// lease, and attaches keys to it.
 func withLeaseUser(t *testing.T) (conn *grpc.ClientConn, leaseWith func(keys ...string) int64) {
 	db, ctx := replkvtest.Open(t), within(t, time.Minute)
 	conn = inMemoryWith(t, db, etcd.Options{BcryptCost: bcrypt.MinCost})
@@ -41,7 +42,8 @@ func withLeaseUser(t *testing.T) (conn *grpc.ClientConn, leaseWith func(keys ...
 	}
 }
 
-// TestLeasePermissions checks that a put with a lease needs the right to write all keys of that lease.
+// TestLeasePermissions checks that a put with a lease needs the right to write all keys of that
+// lease.
 func TestLeasePermissions(t *testing.T) {
 	conn, leaseWith := withLeaseUser(t)
 	kv, ann := pb.NewKVClient(conn), loggedIn(t, conn, "ann")

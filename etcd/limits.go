@@ -17,16 +17,16 @@ import (
 	"github.com/replkv/replkv/internal/bridge"
 )
 
-// limitError is one of etcd's errors, together with the limit that caused it. etcd's clients recognize
-// errors by their text, so the limit can only be named in the log.
+// limitError is one of etcd's errors, together with the limit that caused it. etcd's clients
+// recognize errors by their text, so the limit can only be named in the log.
 type limitError struct{ etcds, cause error }
 
 func (e *limitError) Error() string              { return e.etcds.Error() }
 func (e *limitError) Unwrap() error              { return e.etcds }
 func (e *limitError) GRPCStatus() *status.Status { return status.Convert(e.etcds) }
 
-// logLimit logs the limit that a call has exceeded, at most once a second for each method. It returns
-// the error for the client.
+// logLimit logs the limit that a call has exceeded, at most once a second for each method. It
+// returns the error for the client.
 func (s *server) logLimit(method string, err error) error {
 	e, ok := errors.AsType[*limitError](err)
 	if !ok {
@@ -54,8 +54,9 @@ type watchCounts struct {
 	of map[any]int // see connectionOf
 }
 
-// connectionOf returns a value that identifies the connection of a stream. gRPC passes on the connection's
-// address, which for TCP and Unix sockets is a pointer of its own. Any other stream counts as a connection.
+// connectionOf returns a value that identifies the connection of a stream. gRPC passes on the
+// connection's address, which for TCP and Unix sockets is a pointer of its own. Any other stream
+// counts as a connection.
 func connectionOf(ctx context.Context) any {
 	if p, ok := peer.FromContext(ctx); ok && reflect.ValueOf(p.Addr).Kind() == reflect.Pointer {
 		return p.Addr

@@ -47,8 +47,9 @@ func storageVersion() string {
 	return version.Version[:strings.LastIndexByte(version.Version, '.')] + ".0"
 }
 
-// alarms returns this member's alarms, which clear by themselves. NOSPACE means that it refuses writes. That
-// one names the leader, whose space decides, so that all members return the same alarm.
+// alarms returns this member's alarms, which clear by themselves. NOSPACE means that it refuses
+// writes. That one names the leader, whose space decides, so that all members return the same
+// alarm.
 func (s *maintenanceServer) alarms(st *replkv.Status) (out []*pb.AlarmMember) {
 	if st.QuotaExceeded {
 		out = append(out, &pb.AlarmMember{MemberID: memberID(cmp.Or(st.LeaderID, st.ID)), Alarm: pb.AlarmType_NOSPACE})

@@ -19,7 +19,8 @@ import (
 
 // This file serves the calls that operators need most when the cluster has lost its quorum.
 
-// mayOperate is like may for an administrator. If there is no quorum, it decides by the users that this member has.
+// mayOperate is like may for an administrator. If there is no quorum, it decides by the users that
+// this member has.
 func (s *server) mayOperate(ctx context.Context, op string) error {
 	if err := s.ask(ctx, replkv.Access{Kind: replkv.AccessAdmin, Op: op}); err != nil {
 		return err
@@ -35,8 +36,9 @@ func (s *server) mayOperate(ctx context.Context, op string) error {
 	return grpcError(ctx, s.guard.isRoot(ctx))
 }
 
-// isRoot returns an error unless the caller is an administrator, according to this member's state. Besides a token or a
-// certificate, it accepts a password as in HTTP's basic authentication, because getting a token needs a quorum.
+// isRoot returns an error unless the caller is an administrator, according to this member's state.
+// Besides a token or a certificate, it accepts a password as in HTTP's basic authentication,
+// because getting a token needs a quorum.
 func (g *guard) isRoot(ctx context.Context) error {
 	u, err := g.users(ctx, replkv.Local())
 	if err != nil {
@@ -63,8 +65,9 @@ func basicAuth(ctx context.Context) (name, password string, given bool) {
 	return "", "", false
 }
 
-// operations are the calls of replkv's admin service that Options.Operators allows. etcd's API has its own for the others,
-// which also record the members' URLs and keep the events of a compacted revision.
+// operations are the calls of replkv's admin service that Options.Operators allows. etcd's API has
+// its own for the others, which also record the members' URLs and keep the events of a compacted
+// revision.
 var operations = []string{"Status", "Members", "Scrub", "AcceptData", "Backup", "Upgrade"}
 
 func registerOperators(srv *server, s grpc.ServiceRegistrar) error {
@@ -89,8 +92,9 @@ func (s *server) authorizeOperator(ctx context.Context, a replkv.Access) (err er
 	return nil
 }
 
-// operatorRegistrar names the caller's user for the audit log. It makes streams check the caller again before they send anything. A backup may have waited for data
-// that is newer than the users at the first check.
+// operatorRegistrar names the caller's user for the audit log. It makes streams check the caller
+// again before they send anything. A backup may have waited for data that is newer than the users
+// at the first check.
 type operatorRegistrar struct {
 	grpc.ServiceRegistrar
 	srv *server

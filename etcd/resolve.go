@@ -12,8 +12,9 @@ import (
 )
 
 // resolvedTxn serves all other transactions. Like etcd, it evaluates all comparisons at the same
-// revision. It then executes the operations, but starts over if a comparison would have another result, or if a
-// value that a put keeps has changed. Other writes to the same keys do not disturb it.
+// revision. It then executes the operations, but starts over if a comparison would have another
+// result, or if a value that a put keeps has changed. Other writes to the same keys do not disturb
+// it.
 func (s *server) resolvedTxn(ctx context.Context, r *pb.TxnRequest, a touched) (t *txn, err error) {
 	for {
 		var guards []replkv.Compare
@@ -92,11 +93,12 @@ func (s *server) resolve(ctx context.Context, tx *replkv.ReadTx, r *pb.TxnReques
 	return nil
 }
 
-// mostComparedBytes limits the values that keep repeats in comparisons, where they count towards the size of the request.
+// mostComparedBytes limits the values that keep repeats in comparisons, where they count towards
+// the size of the request.
 const mostComparedBytes = 64 << 10
 
-// keep completes set with what put keeps of the item. It returns the comparisons that hold while that is the same,
-// to follow those in earlier.
+// keep completes set with what put keeps of the item. It returns the comparisons that hold while
+// that is the same, to follow those in earlier.
 func keep(put *pb.PutRequest, item *replkv.Item, set *replkv.Op, earlier []replkv.Compare) []replkv.Compare {
 	key := replkv.Key(item.Key)
 	proof := []replkv.Compare{replkv.Exists(item.Key)}

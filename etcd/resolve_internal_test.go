@@ -8,7 +8,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// What refute returns must hold for the item that it was given, and for no item that passes the comparison.
+// What refute returns must hold for the item that it was given, and for no item that passes the
+// comparison.
 func TestRefute(t *testing.T) {
 	var items []replkv.Item
 	for n := range int64(4) {

@@ -12,8 +12,8 @@ import (
 	"github.com/replkv/replkv/internal/bridge"
 )
 
-// snapshotLeases collects the leases of a snapshot on disk. The key of a row is the lease's ID and one of the marks
-// below, and its value is the TTL in seconds. The first row of an ID counts.
+// snapshotLeases collects the leases of a snapshot on disk. The key of a row is the lease's ID and
+// one of the marks below, and its value is the TTL in seconds. The first row of an ID counts.
 type snapshotLeases struct{ bridge.Sorter }
 
 const (

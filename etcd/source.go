@@ -43,7 +43,8 @@ func openSource(path string) (_ *source, err error) {
 	if err != nil {
 		return nil, err
 	}
-	// A database consists of whole pages. Anything else must be a snapshot, which ends with its checksum.
+	// A database consists of whole pages. Anything else must be a snapshot, which ends with its
+	// checksum.
 	if s.snapshot = info.Size() == 0 || info.Size()%512 != 0; s.snapshot {
 		if err := checkSum(s.file, info.Size()); err != nil {
 			return nil, err
@@ -94,7 +95,8 @@ func checkSum(snapshot string, size int64) error {
 	return nil
 }
 
-// readingBolt calls read. bbolt has no checksums, and panics or reads beyond its file if a page is damaged.
+// readingBolt calls read. bbolt has no checksums, and panics or reads beyond its file if a page is
+// damaged.
 func readingBolt(read func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {

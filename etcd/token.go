@@ -18,8 +18,9 @@ import (
 	"github.com/replkv/replkv"
 )
 
-// A token is signed with a secret of the cluster, so every member accepts it. It becomes invalid when the
-// user is deleted or given a new password, or when authentication is re-enabled. It has one of two forms:
+// A token is signed with a secret of the cluster, so every member accepts it. It becomes invalid
+// when the user is deleted or given a new password, or when authentication is re-enabled. It has
+// one of two forms:
 //
 //	base64(signature | user)
 //	"t." base64(signature | time of issue in Unix ms (8) | user)
@@ -80,8 +81,8 @@ func (e *expiry) applies() bool { return e.ttl > 0 && e.format() >= timedFormat 
 
 type admittedKey struct{}
 
-// beginCall makes a token last until the call ends. A lock may be awaited for longer than the TTL, and a
-// stream cannot get a new token.
+// beginCall makes a token last until the call ends. A lock may be awaited for longer than the TTL,
+// and a stream cannot get a new token.
 func (e *expiry) beginCall(ctx context.Context) context.Context {
 	if e.ttl <= 0 {
 		return ctx
@@ -89,8 +90,8 @@ func (e *expiry) beginCall(ctx context.Context) context.Context {
 	return context.WithValue(ctx, admittedKey{}, new(atomic.Bool))
 }
 
-// admits reports whether a call may use a token. A call that has been admitted keeps its token, also if the
-// token expires or the format is raised.
+// admits reports whether a call may use a token. A call that has been admitted keeps its token,
+// also if the token expires or the format is raised.
 func (e *expiry) admits(ctx context.Context, signature, issued []byte) bool {
 	valid := !e.applies()
 	if e.ttl > 0 && len(issued) > 0 {

@@ -7,7 +7,8 @@ import (
 	"github.com/replkv/replkv"
 )
 
-// TestCallKeepsTokenOfFormat1 checks that raising the format does not end an open stream or a waiting call.
+// TestCallKeepsTokenOfFormat1 checks that raising the format does not end an open stream or a
+// waiting call.
 func TestCallKeepsTokenOfFormat1(t *testing.T) {
 	format := timedFormat - 1
 	e := &expiry{ttl: time.Minute, format: func() replkv.Format { return format }}

@@ -86,7 +86,8 @@ func TestTokenExpires(t *testing.T) {
 	})
 }
 
-// TestTokenInFormat1 checks that tokens keep the form that older members accept until the format is raised.
+// TestTokenInFormat1 checks that tokens keep the form that older members accept until the format is
+// raised.
 func TestTokenInFormat1(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := disk.NewMem()

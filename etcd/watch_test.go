@@ -21,7 +21,8 @@ func put(t *testing.T, conn *grpc.ClientConn, key string, value []byte) int64 {
 	return must[*pb.PutResponse](t)(pb.NewKVClient(conn).Put(t.Context(), &pb.PutRequest{Key: []byte(key), Value: value})).Header.Revision
 }
 
-// firstAnswer returns the response that follows the creation of a watch on all keys, once a key has been written.
+// firstAnswer returns the response that follows the creation of a watch on all keys, once a key has
+// been written.
 func firstAnswer(t *testing.T, conn *grpc.ClientConn, from int64) *pb.WatchResponse {
 	t.Helper()
 	w := must[pb.Watch_WatchClient](t)(pb.NewWatchClient(conn).Watch(t.Context()))

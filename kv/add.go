@@ -9,24 +9,25 @@ import (
 // Adder adds to counters. *replkv.DB, *client.Client and the result of Sub implement it. For any
 // other KV, use the function Add.
 type Adder interface {
-	// Add adds delta, which may be negative, to the number stored under key, and returns the sum. The
-	// cluster calculates the sum, so concurrent calls never conflict. Watchers see an ordinary put.
+	// Add adds delta, which may be negative, to the number stored under key, and returns the sum.
+	// The cluster calculates the sum, so concurrent calls never conflict. Watchers see an ordinary
+	// put.
 	//
-	// The value is an int64 in decimal, as strconv.FormatInt writes it: without spaces, a plus sign or
-	// leading zeros. A key that does not exist counts as 0. Add changes nothing and returns
-	// ErrNotInteger if the key has any other value, and ErrOverflow if the sum is not an int64. In a
-	// cluster of format 1, it returns ErrUpgradeNeeded.
+	// The value is an int64 in decimal, as strconv.FormatInt writes it: without spaces, a plus sign
+	// or leading zeros. A key that does not exist counts as 0. Add changes nothing and returns
+	// ErrNotInteger if the key has any other value, and ErrOverflow if the sum is not an int64. In
+	// a cluster of format 1, it returns ErrUpgradeNeeded.
 	//
-	// An existing key keeps its lease and its remaining time. The options TTL and WithLease apply only
-	// if Add creates the key. Conditions and ReturnPrevTo are refused with ErrInvalidArgument: use
-	// AddOp in a Txn for these, and to learn the revision.
+	// An existing key keeps its lease and its remaining time. The options TTL and WithLease apply
+	// only if Add creates the key. Conditions and ReturnPrevTo are refused with ErrInvalidArgument:
+	// use AddOp in a Txn for these, and to learn the revision.
 	//
 	// A remote client must be allowed both to read and to write the key.
 	Add(ctx context.Context, key string, delta int64, opts ...SetOption) (int64, error)
 }
 
-// Add adds delta to the number stored under key in s, and returns the sum. See Adder. If s is not an
-// Adder, Add runs a Txn with an AddOp.
+// Add adds delta to the number stored under key in s, and returns the sum. See Adder. If s is not
+// an Adder, Add runs a Txn with an AddOp.
 func Add(ctx context.Context, s KV, key string, delta int64, opts ...SetOption) (int64, error) {
 	if a, ok := s.(Adder); ok {
 		return a.Add(ctx, key, delta, opts...)
@@ -55,8 +56,9 @@ func Add(ctx context.Context, s KV, key string, delta int64, opts ...SetOption) 
 // ErrOverflow, the whole transaction has no effect.
 func AddOp(key string, delta int64) Op { return Op{Kind: OpAdd, Range: Key(key), Delta: delta} }
 
-// Add adds delta to the number stored under key, and returns the sum. Use it to take the next ID in the transaction that
-// needs it. It has the rules of Adder.Add, but it reads the key. So unlike with Adder.Add, concurrent Updates conflict, and run again.
+// Add adds delta to the number stored under key, and returns the sum. Use it to take the next ID in
+// the transaction that needs it. It has the rules of Adder.Add, but it reads the key. So unlike
+// with Adder.Add, concurrent Updates conflict, and run again.
 func (t *Tx) Add(key string, delta int64, opts ...SetOption) (int64, error) {
 	var o SetOptions
 	for _, opt := range opts {

@@ -22,7 +22,8 @@ import (
 	"github.com/replkv/replkv/tuple"
 )
 
-// stepping makes each scan a step. A write is two steps, because it can also fail after it has taken effect.
+// stepping makes each scan a step. A write is two steps, because it can also fail after it has
+// taken effect.
 type stepping struct {
 	*replkv.DB
 	steps *interrupt.Steps

@@ -6,24 +6,29 @@ import (
 	"slices"
 )
 
-// batchJob is work on the keys of an IndexedTable that must end although the application keeps writing some of them.
-// The work for one key must be safe to repeat, and need not commit together with that for another. P is what it reports.
-// Work that neither writes nor reports is not validated, although its reads may be inconsistent. That can only hide a
-// fault of a record that was written between the reads, and its writer has looked after it.
+// batchJob is work on the keys of an IndexedTable that must end although the application keeps
+// writing some of them. The work for one key must be safe to repeat, and need not commit together
+// with that for another. P is what it reports. Work that neither writes nor reports is not
+// validated, although its reads may be inconsistent. That can only hide a fault of a record that
+// was written between the reads, and its writer has looked after it.
 type batchJob[P any] struct {
 	store KV
-	// shared has the keys that do is likely to read besides the subjects. The first is that of the list of indexes.
+	// shared has the keys that do is likely to read besides the subjects. The first is that of the
+	// list of indexes.
 	shared []string
 	do     func(tx *Tx, keys []string) ([]P, error)
-	// subject returns the key whose writers make the work for key unnecessary. If it is nil, that is key itself.
+	// subject returns the key whose writers make the work for key unnecessary. If it is nil, that
+	// is key itself.
 	subject func(key string) string
 	flags   flagKeys
 }
 
-// flagKeys recognizes keys that the work for any record may set, and that do no harm if they are set without need. It may be nil.
+// flagKeys recognizes keys that the work for any record may set, and that do no harm if they are
+// set without need. It may be nil.
 type flagKeys func(key string) bool
 
-// hoist moves the writes of flags from the nested transactions of txn to its end, because it may set each key only once.
+// hoist moves the writes of flags from the nested transactions of txn to its end, because it may
+// set each key only once.
 func (isFlag flagKeys) hoist(txn *Txn) {
 	if isFlag == nil {
 		return
@@ -49,8 +54,9 @@ func (isFlag flagKeys) hoist(txn *Txn) {
 // busyAttempts is how often the work for a key is tried before the key is left to its writers.
 const busyAttempts = 3
 
-// run does the work for keys, if possible in one transaction. After a conflict, each key gets its own conditions, so that
-// a busy key does not hold up the others. If blamesWrites accepts the error, the caller should divide the keys.
+// run does the work for keys, if possible in one transaction. After a conflict, each key gets its
+// own conditions, so that a busy key does not hold up the others. If blamesWrites accepts the
+// error, the caller should divide the keys.
 func (j batchJob[P]) run(ctx context.Context, keys []string) (found []P, err error) {
 	if len(keys) == 1 {
 		return j.alone(ctx, keys[0], &contest{attempts: busyAttempts})
@@ -81,8 +87,9 @@ func (j batchJob[P]) run(ctx context.Context, keys []string) (found []P, err err
 	return found, nil
 }
 
-// once makes one attempt at the work for each key, which depends on nothing having changed since rev. It returns the
-// keys whose work may not have been done. If blamesWrites accepts the error, the caller may divide the keys.
+// once makes one attempt at the work for each key, which depends on nothing having changed since
+// rev. It returns the keys whose work may not have been done. If blamesWrites accepts the error,
+// the caller may divide the keys.
 func (j batchJob[P]) once(ctx context.Context, rev Revision, keys []string) (found []P, left []string, err error) {
 	return j.separately(ctx, guessAt(j.store, rev, j.likely(keys)), keys)
 }
@@ -127,7 +134,8 @@ type keyWork[P any] struct {
 	found []P
 }
 
-// separately commits a nested transaction for each key. It returns the keys whose work may not have been done.
+// separately commits a nested transaction for each key. It returns the keys whose work may not have
+// been done.
 func (j batchJob[P]) separately(ctx context.Context, g *guessing, keys []string) (found []P, left []string, err error) {
 	var work []keyWork[P]
 	err = g.resolve(ctx, func() error {
@@ -166,7 +174,8 @@ func (j batchJob[P]) separately(ctx context.Context, g *guessing, keys []string)
 
 var errBusy = errors.New("the key is left to its writers")
 
-// alone does the work for one key in an Update. That reads one revision, so work that writes nothing cannot conflict.
+// alone does the work for one key in an Update. That reads one revision, so work that writes
+// nothing cannot conflict.
 func (j batchJob[P]) alone(ctx context.Context, key string, c *contest) (found []P, err error) {
 	_, err = j.store.Update(ctx, func(tx *Tx) (err error) {
 		if found, err = j.do(tx, []string{key}); err != nil || !tx.Changes() {
@@ -190,7 +199,8 @@ type contest struct {
 	since    Revision // that the previous attempt has read
 }
 
-// lost counts an attempt. It returns true if none was left, and key has been written since the previous attempt.
+// lost counts an attempt. It returns true if none was left, and key has been written since the
+// previous attempt.
 func (c *contest) lost(tx *Tx, key string) (bool, error) {
 	since := c.since
 	c.since = tx.Revision()

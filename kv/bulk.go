@@ -20,8 +20,8 @@ import (
 //
 // It collects the writes into transactions, and has several of them in flight. It holds about 5,000
 // writes or 1.25 MiB, or five writes if they are larger. Set and Delete wait while that is used up.
-// Writes to the same key take effect in the order of the calls. Other writes may overtake each other,
-// and readers can see some of them before the rest.
+// Writes to the same key take effect in the order of the calls. Other writes may overtake each
+// other, and readers can see some of them before the rest.
 //
 // The first failure stops the writer. From then on, Set, Delete and Flush return the same
 // *BulkError, and nothing is in flight. Only one goroutine at a time may call these methods.
@@ -39,9 +39,9 @@ type BulkWrite struct {
 	Key    string
 }
 
-// BulkError describes why a bulk writer stopped, and what it left undone. It covers the writes up to
-// and including the call that first returned it. Each of them that is in neither list was written,
-// or was skipped because of its condition.
+// BulkError describes why a bulk writer stopped, and what it left undone. It covers the writes up
+// to and including the call that first returned it. Each of them that is in neither list was
+// written, or was skipped because of its condition.
 type BulkError struct {
 	// Err is the cause. Its outcome (OutcomeOf) is unknown if Unknown is not empty, and "not done"
 	// otherwise.
@@ -63,15 +63,15 @@ func (e *BulkError) Error() string {
 
 func (e *BulkError) Unwrap() error { return e.Err }
 
-// NewBulkWriter returns a writer for s. ctx applies to all of its writes: when ctx is done, the writer
-// fails, and the outcome of the writes in flight is usually unknown.
+// NewBulkWriter returns a writer for s. ctx applies to all of its writes: when ctx is done, the
+// writer fails, and the outcome of the writes in flight is usually unknown.
 func NewBulkWriter(ctx context.Context, s KV) *BulkWriter {
 	return &BulkWriter{newPipeline(ctx, func(writes []*queued[plainWrite]) error { return commitPlain(ctx, s, writes) })}
 }
 
-// Set adds a write that stores a copy of value under key. If a condition (IfAbsent, IfRevision) does
-// not hold, that write is skipped, which is not an error. Set does not accept ReturnPrevTo. The error
-// may be that of an earlier write.
+// Set adds a write that stores a copy of value under key. If a condition (IfAbsent, IfRevision)
+// does not hold, that write is skipped, which is not an error. Set does not accept ReturnPrevTo.
+// The error may be that of an earlier write.
 func (w *BulkWriter) Set(key string, value []byte, opts ...SetOption) error {
 	o, err := bulkOptions(key, opts)
 	if err != nil {
@@ -122,9 +122,10 @@ type plainWrite struct {
 	ifRevision  Revision
 }
 
-// commitPlain writes a batch. All conditions are those of the outer transaction, and its Else branch
-// finds out which of them do not hold. A nested transaction for each write would save that second
-// round, but if the store dropped its results, it would be impossible to tell what was written.
+// commitPlain writes a batch. All conditions are those of the outer transaction, and its Else
+// branch finds out which of them do not hold. A nested transaction for each write would save that
+// second round, but if the store dropped its results, it would be impossible to tell what was
+// written.
 func commitPlain(ctx context.Context, s KV, writes []*queued[plainWrite]) error {
 	for len(writes) > 0 {
 		t := Txn{Then: make([]Op, 0, len(writes))}

@@ -10,7 +10,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// outrun is a store whose other writers are always faster: they write before each scan, and before each commit.
+// outrun is a store whose other writers are always faster: they write before each scan, and before
+// each commit.
 type outrun struct {
 	kv.KV
 	t     *testing.T
@@ -42,7 +43,8 @@ func (s *outrun) Update(ctx context.Context, fn func(*kv.Tx) error) (kv.Revision
 	})
 }
 
-// hotRecords returns a store in which table keeps writing the first records, and adding others before, among and after them.
+// hotRecords returns a store in which table keeps writing the first records, and adding others
+// before, among and after them.
 func hotRecords(t *testing.T, table kv.IndexedTable[user], hot int) kv.KV {
 	return &outrun{KV: table.Store, t: t, write: func(n int) {
 		w := table.BulkWriter(t.Context())
@@ -68,7 +70,8 @@ func TestBuildBesideFasterWriters(t *testing.T) {
 	}
 }
 
-// TestRepairBesideFasterWriters gives a hot record a wrong row, and a duplicate that also lacks another row.
+// TestRepairBesideFasterWriters gives a hot record a wrong row, and a duplicate that also lacks
+// another row.
 func TestRepairBesideFasterWriters(t *testing.T) {
 	onBoth(t, func(t *testing.T, s kv.KV) {
 		table, plain := users(s, byEmail, byAge), kv.Table[user]{Store: s, Prefix: "users/"}
@@ -107,7 +110,8 @@ func TestClearBesideFasterWriters(t *testing.T) {
 	}
 }
 
-// TestWalkPassesAFlood adds more keys in the middle of the range than a batch has, and often removes the history.
+// TestWalkPassesAFlood adds more keys in the middle of the range than a batch has, and often
+// removes the history.
 func TestWalkPassesAFlood(t *testing.T) {
 	onBoth(t, func(t *testing.T, s kv.KV) {
 		ctx := t.Context()

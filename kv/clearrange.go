@@ -6,20 +6,24 @@ import (
 	"math"
 )
 
-// firstClear is how many keys ClearRange first tries to delete at one revision. It is the members' default limit.
+// firstClear is how many keys ClearRange first tries to delete at one revision. It is the members'
+// default limit.
 const firstClear = 10_000
 
-// futilePasses is how many passes of ClearRange may find at least as many keys as the pass before them.
+// futilePasses is how many passes of ClearRange may find at least as many keys as the pass before
+// them.
 const futilePasses = 3
 
-// ClearRange deletes all keys in r, however many there are, in several transactions. It works on any KV, such as a
-// tenant's [Sub]. If it returns nil, r has been empty at one instant during the call, so each key in r was written
-// after that instant. If it fails, the result says what has been deleted so far, and you can call it again.
+// ClearRange deletes all keys in r, however many there are, in several transactions. It works on
+// any KV, such as a tenant's [Sub]. If it returns nil, r has been empty at one instant during the
+// call, so each key in r was written after that instant. If it fails, the result says what has been
+// deleted so far, and you can call it again.
 //
-// There is one exception. ClearRange ends with one deletion of all of r, which the store refuses if writers have added
-// more keys during the call than one deletion can hold. That is MaxTxnOps, and fewer on a full disk. It is none if the
-// caller may write only a part of r. ClearRange then goes through r again. If three such passes do not shrink the rest,
-// it returns nil, and only the keys that existed at its start are certain to be gone. If r has an [IndexedTable], call
+// There is one exception. ClearRange ends with one deletion of all of r, which the store refuses if
+// writers have added more keys during the call than one deletion can hold. That is MaxTxnOps, and
+// fewer on a full disk. It is none if the caller may write only a part of r. ClearRange then goes
+// through r again. If three such passes do not shrink the rest, it returns nil, and only the keys
+// that existed at its start are certain to be gone. If r has an [IndexedTable], call
 // [IndexedTable.Build] afterwards, which returns at once unless that has happened.
 func ClearRange(ctx context.Context, s KV, r Range) (DeleteResult, error) {
 	c := clearing{store: s, whole: r, step: firstClear, limit: firstClear}
@@ -60,8 +64,8 @@ func (c *clearing) run(ctx context.Context) error {
 	return nil
 }
 
-// pass deletes the keys that exist when it begins, and returns their number. It also deletes all newer keys if the
-// store allows that.
+// pass deletes the keys that exist when it begins, and returns their number. It also deletes all
+// newer keys if the store allows that.
 func (c *clearing) pass(ctx context.Context) (listed int, err error) {
 	w := newWalk(ctx, c.store, c.whole, 0, KeysOnly()) // its first batch leaves out no key, so it shows an empty range
 	if w.AtLeast, err = freshRevision(ctx, c.store); err != nil {
@@ -100,8 +104,8 @@ func (c *clearing) pass(ctx context.Context) (listed int, err error) {
 	return listed, nil
 }
 
-// deleteRest tries to delete the whole range, of which size listed keys are left. A refusal is no error. It returns
-// true if the deletion may succeed once some of the listed keys are gone.
+// deleteRest tries to delete the whole range, of which size listed keys are left. A refusal is no
+// error. It returns true if the deletion may succeed once some of the listed keys are gone.
 func (c *clearing) deleteRest(ctx context.Context, size int) (mayFit bool, err error) {
 	err = c.delete(ctx, c.whole)
 	c.done = err == nil
@@ -115,8 +119,8 @@ func (c *clearing) deleteRest(ctx context.Context, size int) (mayFit bool, err e
 	return false, nil
 }
 
-// deletePart deletes the listed keys, and all new keys between them. If the store refuses so many, it deletes none,
-// and reduces the step.
+// deletePart deletes the listed keys, and all new keys between them. If the store refuses so many,
+// it deletes none, and reduces the step.
 func (c *clearing) deletePart(ctx context.Context, keys []string) (deleted int, err error) {
 	size := len(keys)
 	part := Between(keys[0], keys[size-1]+"\x00")
@@ -149,7 +153,8 @@ func (c *clearing) count(ctx context.Context, r Range) int {
 	return int(n)
 }
 
-// lowerLimit notes that the store has refused a deletion of size listed keys, which had found keys in all.
+// lowerLimit notes that the store has refused a deletion of size listed keys, which had found keys
+// in all.
 func (c *clearing) lowerLimit(size, found int) {
 	c.limit = halveBelow(c.limit, found)
 	c.step = min(halveBelow(c.step, size), c.limit)

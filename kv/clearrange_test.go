@@ -24,7 +24,8 @@ func (s *deletionCounter) DeleteRange(ctx context.Context, r kv.Range, opts ...k
 	return s.KV.DeleteRange(ctx, r, opts...)
 }
 
-// TestClearRangeLearnsTheLimit also adds keys between the first two, which must not pass for a limit of one key.
+// TestClearRangeLearnsTheLimit also adds keys between the first two, which must not pass for a
+// limit of one key.
 func TestClearRangeLearnsTheLimit(t *testing.T) {
 	for _, c := range []struct{ keys, added, calls int }{{2000, 0, 115}, {2000, 200, 136}, {31, 0, 3}} {
 		synctest.Test(t, func(t *testing.T) {
@@ -64,7 +65,8 @@ func addKeys(t *testing.T, s kv.KV, prefix string, n int) {
 	must(t, w.Flush())
 }
 
-// TestClearRangeEndsEmpty adds keys behind each deletion. The store deletes at most 30 keys at once.
+// TestClearRangeEndsEmpty adds keys behind each deletion. The store deletes at most 30 keys at
+// once.
 func TestClearRangeEndsEmpty(t *testing.T) {
 	for name, added := range map[string]func(call int) int{
 		"a trickle":                 func(int) int { return 1 },
@@ -112,7 +114,8 @@ func TestClearRangeBesideAFlood(t *testing.T) {
 	})
 }
 
-// TestClearRangeFindsARenamedKey leaves no key that is as old as the call, although the range is never empty.
+// TestClearRangeFindsARenamedKey leaves no key that is as old as the call, although the range is
+// never empty.
 func TestClearRangeFindsARenamedKey(t *testing.T) {
 	onBoth(t, func(t *testing.T, s kv.KV) {
 		addKeys(t, s, "token", 1)

@@ -226,7 +226,8 @@ func ExampleTable_Migrate() {
 		_, err = users.Set(ctx, "bob", User{Cents: 250})
 		check(err)
 
-		// Each write applies change, because Migrate may skip a record that is written while it runs.
+		// Each write applies change, because Migrate may skip a record that is written while it
+		// runs.
 		_, err = db.Update(ctx, func(tx *replkv.Tx) error {
 			ann, err := users.In(tx).Get("ann")
 			if err != nil {

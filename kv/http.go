@@ -5,7 +5,8 @@ import (
 	"errors"
 )
 
-// httpStatuses has the first match for each error. Package net/http would make every program larger.
+// httpStatuses has the first match for each error. Package net/http would make every program
+// larger.
 var httpStatuses = []struct {
 	status int
 	errs   []error
@@ -23,7 +24,8 @@ var httpStatuses = []struct {
 	{503, []error{ErrClosed, ErrRemoved, ErrTxnTooOld, ErrSessionNotFound, ErrIndexNotReady, ErrUnknownIndex, ErrUpgradeNeeded}},
 }
 
-// HTTPStatus returns the status with which a web service should answer after a call has returned err.
+// HTTPStatus returns the status with which a web service should answer after a call has returned
+// err.
 //
 //	200  nil
 //	400  ErrInvalidArgument, ErrInvalidCursor, ErrFutureRevision

@@ -10,30 +10,31 @@ import (
 	"github.com/replkv/replkv/internal/base/sealed"
 )
 
-// Build adds the declared indexes that the table does not have yet, and fills them from its records.
-// The table can be read and written meanwhile, also by programs that do not declare these indexes. Only a
-// unique index refuses their writes (ErrUnknownIndex), from shortly before Build returns; see Index.Dormant.
-// Build goes through the records that exist when it begins. Lookups find later records, too, because their writers index or mark them.
-// It also removes the copies of records that the library keeps up to v0.5.0 for indexes that a writer does not declare.
+// Build adds the declared indexes that the table does not have yet, and fills them from its
+// records. The table can be read and written meanwhile, also by programs that do not declare these
+// indexes. Only a unique index refuses their writes (ErrUnknownIndex), from shortly before Build
+// returns; see Index.Dormant. Build goes through the records that exist when it begins. Lookups
+// find later records, too, because their writers index or mark them. It also removes the copies of
+// records that the library keeps up to v0.5.0 for indexes that a writer does not declare.
 //
-// Build returns immediately if all indexes are ready, so you can call it whenever your program starts,
-// on any number of members. If it fails, call it again. If two records have the same value in a new unique index,
-// it drops that index again, and returns a *UniqueError. If a record cannot be decoded, no new index becomes
-// ready. Verify lists all these records.
+// Build returns immediately if all indexes are ready, so you can call it whenever your program
+// starts, on any number of members. If it fails, call it again. If two records have the same value
+// in a new unique index, it drops that index again, and returns a *UniqueError. If a record cannot
+// be decoded, no new index becomes ready. Verify lists all these records.
 //
-// A writer that does not declare an index only marks each record that it writes, and leaves the record's old index rows
-// behind. To find those rows, Build reads the whole index and its records once. It does not add the records that are marked
-// while it runs.
+// A writer that does not declare an index only marks each record that it writes, and leaves the
+// record's old index rows behind. To find those rows, Build reads the whole index and its records
+// once. It does not add the records that are marked while it runs.
 //
-// Clear also removes the copies of records that v0.5.0 has kept. Writing or deleting a record removes its own copy, though
-// not always within an Update. On a full disk, or without permission to write IndexPrefix, copies may stay without an
-// error.
+// Clear also removes the copies of records that v0.5.0 has kept. Writing or deleting a record
+// removes its own copy, though not always within an Update. On a full disk, or without permission
+// to write IndexPrefix, copies may stay without an error.
 func (t IndexedTable[T]) Build(ctx context.Context) error { return t.build(ctx, false) }
 
 // Rebuild is like Build, but also repairs the indexes that are ready. It writes only the rows that
 // are wrong or missing, and lookups keep working meanwhile. It cannot repair duplicates in a unique
-// index, or records that cannot be decoded. It returns the first of these after it has repaired the rest.
-// It may miss a write that bypasses the indexes while it runs.
+// index, or records that cannot be decoded. It returns the first of these after it has repaired the
+// rest. It may miss a write that bypasses the indexes while it runs.
 func (t IndexedTable[T]) Rebuild(ctx context.Context) error { return t.build(ctx, true) }
 
 // enlisted is a declared index that is in the list.
@@ -42,7 +43,8 @@ type enlisted[T any] struct {
 	indexState
 }
 
-// buildAttempts allows for other replicas that drop an index meanwhile, for example because they have found duplicates first.
+// buildAttempts allows for other replicas that drop an index meanwhile, for example because they
+// have found duplicates first.
 const buildAttempts = 5
 
 func (t IndexedTable[T]) build(ctx context.Context, all bool) (err error) {
@@ -95,15 +97,16 @@ func (t IndexedTable[T]) buildOnce(ctx context.Context, all bool) error {
 			err = t.drop(ctx, x.Name, func(listed listedIndex) bool { return !listed.Ready })
 		}
 	}
-	// A problem tells the caller that the rest has been done, so it must not hide a failure. Another replica that has
-	// dropped or added the index has taken over that work.
+	// A problem tells the caller that the rest has been done, so it must not hide a failure.
+	// Another replica that has dropped or added the index has taken over that work.
 	if errors.Is(err, errDropped) || errors.Is(err, errAddedAgain) {
 		return cmp.Or(first, err)
 	}
 	return cmp.Or(err, first)
 }
 
-// complete deals with the marks of an index whose other records have their rows. problem is what keeps it from being read.
+// complete deals with the marks of an index whose other records have their rows. problem is what
+// keeps it from being read.
 func (t IndexedTable[T]) complete(ctx context.Context, x enlisted[T]) (problem, err error) {
 	problem, err = t.catchUpAll(ctx, x.boundIndex, x.First)
 	if x.Unique && problem == nil && err == nil { // busy writers would never leave a moment without marks
@@ -159,7 +162,8 @@ func (t IndexedTable[T]) hasMarks(tx txReader, x boundIndex[T]) (bool, error) {
 	return false, nil
 }
 
-// enlist adds the declared indexes to the list, and returns those that are in it at the revision rev.
+// enlist adds the declared indexes to the list, and returns those that are in it at the revision
+// rev.
 func (t IndexedTable[T]) enlist(ctx context.Context) (indexes []enlisted[T], rev Revision, err error) {
 	rev, err = t.Store.Update(ctx, func(tx *Tx) error {
 		l, err := t.readList(tx)
@@ -198,8 +202,9 @@ func (t IndexedTable[T]) enlistedIn(tx txReader, l *indexList) (indexes []enlist
 }
 
 // DropIndex removes an index and its rows. The program does not have to declare the index. Programs
-// that still do can write to the table, but their Build would add the index again, unless it is Dormant.
-// It is not an error if the index does not exist, so you can repeat a call that has failed.
+// that still do can write to the table, but their Build would add the index again, unless it is
+// Dormant. It is not an error if the index does not exist, so you can repeat a call that has
+// failed.
 func (t IndexedTable[T]) DropIndex(ctx context.Context, name string) error {
 	if err := validateIndexName(name); err != nil {
 		return err

@@ -3,8 +3,8 @@ package kv
 import "context"
 
 // IndexedWriter loads any number of records into an IndexedTable, and maintains its indexes. It
-// behaves like a BulkWriter. A record that violates a unique index stops it: the *BulkError names that
-// record, and wraps a *UniqueError.
+// behaves like a BulkWriter. A record that violates a unique index stops it: the *BulkError names
+// that record, and wraps a *UniqueError.
 type IndexedWriter[T any] struct {
 	table IndexedTable[T]
 	p     *pipeline[bulkRecord[T]]
@@ -20,8 +20,8 @@ func (t IndexedTable[T]) BulkWriter(ctx context.Context) *IndexedWriter[T] {
 	return &IndexedWriter[T]{t, newPipeline(ctx, func(batch []*queued[bulkRecord[T]]) error { return t.commitRecords(ctx, batch) })}
 }
 
-// rowOverhead is added to the size of each row, so that a batch of tiny rows does not have more steps
-// than a transaction may have by default.
+// rowOverhead is added to the size of each row, so that a batch of tiny rows does not have more
+// steps than a transaction may have by default.
 const rowOverhead = 32
 
 // Set adds a write that stores value under key. See BulkWriter.Set.

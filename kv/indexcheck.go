@@ -18,11 +18,11 @@ type IndexProblem struct {
 	unrepaired bool // Rebuild cannot repair it
 }
 
-// Verify compares the table with its indexes, and yields each difference. A declared index that is not
-// ready is a problem, too. Verify changes nothing. The table can be written meanwhile, which causes no
-// false reports. Verify also finds the duplicates that a unique index would have, if it is declared but not built. That
-// keeps all of its values in memory. If an error occurs, it is yielded in the last pair.
-// Records that are created after Verify has begun may be left out.
+// Verify compares the table with its indexes, and yields each difference. A declared index that is
+// not ready is a problem, too. Verify changes nothing. The table can be written meanwhile, which
+// causes no false reports. Verify also finds the duplicates that a unique index would have, if it
+// is declared but not built. That keeps all of its values in memory. If an error occurs, it is
+// yielded in the last pair. Records that are created after Verify has begun may be left out.
 func (t IndexedTable[T]) Verify(ctx context.Context) iter.Seq2[IndexProblem, error] {
 	return func(yield func(IndexProblem, error) bool) {
 		var listed []enlisted[T]
@@ -101,8 +101,9 @@ func (t IndexedTable[T]) findDuplicates(ctx context.Context, x boundIndex[T], be
 // check compares each row with its record, and then each record with its rows. Each comparison
 // happens within one transaction. It returns errLeft if report returns false.
 //
-// It leaves out the rows and records that are created after began, and does not repair a record that is written during each
-// attempt. The indexes are listed by then, so the writer of such a record has given it its rows or a mark.
+// It leaves out the rows and records that are created after began, and does not repair a record
+// that is written during each attempt. The indexes are listed by then, so the writer of such a
+// record has given it its rows or a mark.
 func (t IndexedTable[T]) check(ctx context.Context, indexes []enlisted[T], began Revision, repair bool, report func(IndexProblem) bool) error {
 	if len(indexes) == 0 {
 		return nil
@@ -196,7 +197,8 @@ func (c *indexCheck[T]) row(x boundIndex[T], row Item) error {
 	if record == "" {
 		problem = fmt.Errorf("index %q has the damaged row %q", x.Name, row.Key)
 	} else {
-		// A repair does not depend on the record, which may be busy. A write that gives it this value writes the row, or leaves a mark.
+		// A repair does not depend on the record, which may be busy. A write that gives it this
+		// value writes the row, or leaves a mark.
 		var from txReader = c.tx
 		if c.repair {
 			from = snapshotTx{&c.tx.ReadTx}

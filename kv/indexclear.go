@@ -5,11 +5,13 @@ import (
 	"errors"
 )
 
-// Clear deletes each record that exists when it begins, however many there are, and however often they are written.
-// Records that are created while it runs may survive, with their index rows. The table keeps its list of indexes.
+// Clear deletes each record that exists when it begins, however many there are, and however often
+// they are written. Records that are created while it runs may survive, with their index rows. The
+// table keeps its list of indexes.
 //
-// It works in batches, and deletes each record with its index rows in one transaction. Only the rows of a record that is
-// written all the time are removed after the record, and Count includes them until then. If Clear fails, call it again.
+// It works in batches, and deletes each record with its index rows in one transaction. Only the
+// rows of a record that is written all the time are removed after the record, and Count includes
+// them until then. If Clear fails, call it again.
 func (t IndexedTable[T]) Clear(ctx context.Context) error {
 	if err := t.validate(); err != nil {
 		return err
@@ -52,7 +54,8 @@ func (t IndexedTable[T]) clear(ctx context.Context, began Revision) error {
 	return t.removeLeftRows(ctx)
 }
 
-// deleteRecords applies deletion to each of the keys, which include Prefix. It leaves a record that is written during each attempt.
+// deleteRecords applies deletion to each of the keys, which include Prefix. It leaves a record that
+// is written during each attempt.
 func (t IndexedTable[T]) deleteRecords(ctx context.Context, keys []string, deletion recordWrite[T]) error {
 	job := batchJob[struct{}]{store: t.Store, shared: []string{t.listKey()}, flags: t.isSweepFlag, do: func(tx *Tx, keys []string) ([]struct{}, error) {
 		indexes, err := t.maintained(tx)
@@ -69,8 +72,8 @@ func (t IndexedTable[T]) deleteRecords(ctx context.Context, keys []string, delet
 	})
 }
 
-// deleteBusy deletes those of the keys that have existed since began, in a transaction that no write of them can disturb.
-// So it cannot know their rows, and leaves those to removeLeftRows.
+// deleteBusy deletes those of the keys that have existed since began, in a transaction that no
+// write of them can disturb. So it cannot know their rows, and leaves those to removeLeftRows.
 func (t IndexedTable[T]) deleteBusy(ctx context.Context, keys []string, began Revision) error {
 	return t.evenIfFull(ctx, func(room deletionRoom) error {
 		return updateMany(ctx, t.Store, len(keys), append([]string{t.listKey()}, keys...), func(tx *Tx) error {
@@ -87,7 +90,8 @@ func (t IndexedTable[T]) deleteBusy(ctx context.Context, keys []string, began Re
 	})
 }
 
-// deleteAnyVersion deletes a record and its marks, even if it is written before tx commits. The key of old includes Prefix.
+// deleteAnyVersion deletes a record and its marks, even if it is written before tx commits. The key
+// of old includes Prefix.
 func (t IndexedTable[T]) deleteAnyVersion(tx *Tx, indexes upkeep[T], old Item, room deletionRoom) error {
 	tx.requireAlive(old)
 	err := tx.Delete(old.Key)
@@ -105,8 +109,8 @@ func (t IndexedTable[T]) deleteAnyVersion(tx *Tx, indexes upkeep[T], old Item, r
 	return err
 }
 
-// removeLeftRows removes the rows of deleted records that were busy, could not be decoded, or had too many rows.
-// A writer may have created those rows after Clear began.
+// removeLeftRows removes the rows of deleted records that were busy, could not be decoded, or had
+// too many rows. A writer may have created those rows after Clear began.
 func (t IndexedTable[T]) removeLeftRows(ctx context.Context) error {
 	var listed []enlisted[T]
 	now, err := t.Store.Update(ctx, func(tx *Tx) error { // a wrapper could make a View stale

@@ -38,7 +38,8 @@ func TestClearCanBeRepeated(t *testing.T) {
 	})
 }
 
-// TestClearDeletesBusyRecords changes all values of the busy records before each commit, and never creates a record.
+// TestClearDeletesBusyRecords changes all values of the busy records before each commit, and never
+// creates a record.
 func TestClearDeletesBusyRecords(t *testing.T) {
 	type indexes = []kv.Index[user]
 	all := indexes{byEmail, byAge}

@@ -10,10 +10,12 @@ import (
 	"github.com/replkv/replkv/internal/base/walk"
 )
 
-// This file removes the stale copies that the library writes up to v0.5.0. A copy would outlive its record, and keep
-// the encryption that the record once had. The sweep flag takes its place, which those releases understand, too.
+// This file removes the stale copies that the library writes up to v0.5.0. A copy would outlive its
+// record, and keep the encryption that the record once had. The sweep flag takes its place, which
+// those releases understand, too.
 
-// removeCopies removes the copies that exist at began, even of indexes that are not declared or listed.
+// removeCopies removes the copies that exist at began, even of indexes that are not declared or
+// listed.
 func (t IndexedTable[T]) removeCopies(ctx context.Context, began Revision) error {
 	prefix := t.indexPrefix() + "stale/"
 	return eachBatch(ctx, t.Store, Prefix(prefix), began, func(items []Item) error {
@@ -33,8 +35,9 @@ func (t IndexedTable[T]) removeCopies(ctx context.Context, began Revision) error
 	})
 }
 
-// replaceCopies replaces copies of one index with its sweep flag. It does not depend on their records, which may be busy.
-// Its condition shows that the index still lags, and gives the transaction a form that the quota lets pass.
+// replaceCopies replaces copies of one index with its sweep flag. It does not depend on their
+// records, which may be busy. Its condition shows that the index still lags, and gives the
+// transaction a form that the quota lets pass.
 func (t IndexedTable[T]) replaceCopies(ctx context.Context, name string, copies []Item) error {
 	txn := Txn{If: []Compare{RevisionIs(copies[0].Key, copies[0].ModRevision)}}
 	for _, item := range copies {
@@ -53,7 +56,8 @@ type staleCopy struct {
 	item  Item
 }
 
-// evenIfCopied calls commit for w. While that is too large, it removes a copy of the record separately, which saves a step.
+// evenIfCopied calls commit for w. While that is too large, it removes a copy of the record
+// separately, which saves a step.
 func (t IndexedTable[T]) evenIfCopied(ctx context.Context, w *recordWrite[T], commit func() error) error {
 	for {
 		w.staleCopy = nil

@@ -36,7 +36,8 @@ func isReady(t *testing.T, s kv.KV) bool {
 	return !strings.Contains(string(list.Value), `"ready":false`)
 }
 
-// wantCleanIndex checks that Build leaves the index "age" ready, and with exactly the rows of the records.
+// wantCleanIndex checks that Build leaves the index "age" ready, and with exactly the rows of the
+// records.
 func wantCleanIndex(t *testing.T, s kv.KV) {
 	t.Helper()
 	table := users(s, byAge)

@@ -21,11 +21,12 @@ import (
 //
 // Each write changes the record and its index rows in one transaction. The store has a list of the
 // table's indexes, which the first write to an empty table creates. An index that you declare later
-// has no effect until you call Build. Releases of a program with different indexes can use the table at
-// the same time; see docs/indexes.md.
+// has no effect until you call Build. Releases of a program with different indexes can use the
+// table at the same time; see docs/indexes.md.
 //
-// The records are stored as in a Table with the same Prefix and Codec. Writes that do not go through the IndexedTable bypass the indexes. A lookup then misses
-// records, but never returns one that does not match. Verify and Rebuild find and repair this.
+// The records are stored as in a Table with the same Prefix and Codec. Writes that do not go
+// through the IndexedTable bypass the indexes. A lookup then misses records, but never returns one
+// that does not match. Verify and Rebuild find and repair this.
 type IndexedTable[T any] struct {
 	Store KV
 	// Prefix is added to the table's keys. The table owns every key that begins with Prefix, so end
@@ -34,29 +35,31 @@ type IndexedTable[T any] struct {
 	Prefix  string
 	Codec   Codec // defaults to JSON
 	Indexes []Index[T]
-	// IndexPrefix begins the keys of the index rows and of the list of indexes. Nothing else may use
-	// it, and it must lie outside Prefix. The default is "_index/" followed by Prefix.
+	// IndexPrefix begins the keys of the index rows and of the list of indexes. Nothing else may
+	// use it, and it must lie outside Prefix. The default is "_index/" followed by Prefix.
 	IndexPrefix string
 }
 
-// Index declares an index of an IndexedTable. If you change Unique or the results of Values, give the
-// index a new name.
+// Index declares an index of an IndexedTable. If you change Unique or the results of Values, give
+// the index a new name.
 type Index[T any] struct {
 	Name   string // must not be empty or contain a slash
 	Unique bool   // no two records may have the same value
-	// Values returns the values under which a record can be found. There may be several, or none. They
-	// sort by their bytes: use package tuple for integers, times, and values with several parts. Values
-	// must depend only on the record, and must be safe for concurrent use.
+	// Values returns the values under which a record can be found. There may be several, or none.
+	// They sort by their bytes: use package tuple for integers, times, and values with several
+	// parts. Values must depend only on the record, and must be safe for concurrent use.
 	Values func(T) []string
-	// Dormant keeps this program from adding the index. It maintains the index once another program has. Release
-	// a unique index like this first, because it refuses the writes of programs that do not declare it.
+	// Dormant keeps this program from adding the index. It maintains the index once another program
+	// has. Release a unique index like this first, because it refuses the writes of programs that
+	// do not declare it.
 	Dormant bool
 }
 
 // Errors of an IndexedTable. Test for them with errors.Is.
 var (
-	// ErrUnknownIndex means that the store enforces a unique index that the program does not declare, so the
-	// program cannot write to the table. It also means that the program reads or builds an index with another Unique.
+	// ErrUnknownIndex means that the store enforces a unique index that the program does not
+	// declare, so the program cannot write to the table. It also means that the program reads or
+	// builds an index with another Unique.
 	ErrUnknownIndex = newResult("unknown index")
 	// ErrIndexNotReady means that an index cannot be read, because Build has not completed it.
 	ErrIndexNotReady = newResult("index is not ready")

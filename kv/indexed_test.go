@@ -360,8 +360,9 @@ func TestAddAndDropIndex(t *testing.T) {
 	})
 }
 
-// TestDropDuringBuild drops an index after a Build has passed a record, changes that record, and adds the index again without
-// filling it. Build must not take its earlier work for that of the new index.
+// TestDropDuringBuild drops an index after a Build has passed a record, changes that record, and
+// adds the index again without filling it. Build must not take its earlier work for that of the new
+// index.
 func TestDropDuringBuild(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, db := t.Context(), replkvtest.Open(t)

@@ -12,11 +12,13 @@ import (
 )
 
 // indexList is the stored list of a table's indexes, in JSON. Every write reads it in its
-// transaction. So once an index is in the list, no write can commit without maintaining it or marking its record.
+// transaction. So once an index is in the list, no write can commit without maintaining it or
+// marking its record.
 type indexList struct {
 	Indexes   []listedIndex `json:"indexes"`
 	CursorKey []byte        `json:"cursorKey"` // encrypts the cursors of Page
-	// Placeholder is true if the list has no indexes, and counts as absent once the table is empty. See holdPlace.
+	// Placeholder is true if the list has no indexes, and counts as absent once the table is empty.
+	// See holdPlace.
 	Placeholder bool `json:"placeholder,omitempty"`
 
 	fresh   bool // the table is empty, and the list is not stored yet
@@ -81,8 +83,9 @@ func (t IndexedTable[T]) readList(tx txReader) (*indexList, error) {
 	return l, nil
 }
 
-// hasRecords reports whether the table has a record. If so, an Update does not depend on which one comes first, because
-// that part of the table may be busy. A writer that finds the table empty stores the list, on which the Update does depend.
+// hasRecords reports whether the table has a record. If so, an Update does not depend on which one
+// comes first, because that part of the table may be busy. A writer that finds the table empty
+// stores the list, on which the Update does depend.
 func (t IndexedTable[T]) hasRecords(tx txReader) (bool, error) {
 	records := All().under(t.Prefix)
 	if writing, ok := tx.(*Tx); ok {
@@ -101,15 +104,17 @@ func (t IndexedTable[T]) hasRecords(tx txReader) (bool, error) {
 // witnessChoice is how many records at one end of a table holdPlace looks at.
 const witnessChoice = 16
 
-// holdPlace is for a transaction that adds a record to a table without a list. It keeps tx from committing after the
-// table has been emptied, for example by ClearRange. The first record must come with the list, or the declared indexes
-// would not be ready, and a unique index would accept duplicates.
+// holdPlace is for a transaction that adds a record to a table without a list. It keeps tx from
+// committing after the table has been emptied, for example by ClearRange. The first record must
+// come with the list, or the declared indexes would not be ready, and a unique index would accept
+// duplicates.
 //
-// So tx depends on one record, the witness, not being deleted. Any choice fails often in some table whose records are
-// short-lived. So each attempt takes a random end of the table, and tx also stores a placeholder for the list. Later
-// writes depend on that, and need no witness.
+// So tx depends on one record, the witness, not being deleted. Any choice fails often in some table
+// whose records are short-lived. So each attempt takes a random end of the table, and tx also
+// stores a placeholder for the list. Later writes depend on that, and need no witness.
 //
-// A program that declares no index needs neither, because a list without indexes has the same effect as none.
+// A program that declares no index needs neither, because a list without indexes has the same
+// effect as none.
 func (t IndexedTable[T]) holdPlace(tx *Tx, l *indexList) error {
 	if !slices.ContainsFunc(t.Indexes, func(x Index[T]) bool { return !x.Dormant }) {
 		return nil

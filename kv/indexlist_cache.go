@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 )
 
-// parsedLists caches lists of indexes by their JSON, because every call of a table reads one. An IndexedTable is a plain
-// value, and has no place for a cache of its own.
+// parsedLists caches lists of indexes by their JSON, because every call of a table reads one. An
+// IndexedTable is a plain value, and has no place for a cache of its own.
 var (
 	parsedLists [256]atomic.Pointer[parsedList]
 	listSeed    = maphash.MakeSeed()

@@ -10,8 +10,9 @@ import (
 	"github.com/replkv/replkv/internal/base/sealed"
 )
 
-// This file lets a program write to a table although it does not declare one of the listed indexes. It leaves notes
-// for the programs that do, in the transaction of the write. These keys are below IndexPrefix:
+// This file lets a program write to a table although it does not declare one of the listed indexes.
+// It leaves notes for the programs that do, in the transaction of the write. These keys are below
+// IndexPrefix:
 //
 //	marks/NAME/KEY    the record may lack its rows; has the record's lease
 //	stale/NAME/       the sweep flag: the index may have obsolete rows; see indexsweep.go
@@ -20,15 +21,18 @@ import (
 //	state/NAME        the indexState
 //	rows/NAME/\x00    the tripwire
 //
-// Invariant: an index whose marks matter is not Ready. The library of v0.1.0 ignores marks, and relies on that. Its Build
-// would make the index Ready although it has passed a record before that was marked. But it begins by deleting the tripwire,
-// which is no valid row. A writer that misses the tripwire changes Added, and that makes such a Build fail.
+// Invariant: an index whose marks matter is not Ready. The library of v0.1.0 ignores marks, and
+// relies on that. Its Build would make the index Ready although it has passed a record before that
+// was marked. But it begins by deleting the tripwire, which is no valid row. A writer that misses
+// the tripwire changes Added, and that makes such a Build fail.
 
-// indexState is what is known about an index besides its entry in the list, because v0.1.0 drops unknown fields there.
+// indexState is what is known about an index besides its entry in the list, because v0.1.0 drops
+// unknown fields there.
 type indexState struct {
 	Added Revision `json:"added"` // as in the list; otherwise the state is that of an index that was dropped
 	First Revision `json:"first"` // what Added was when the index was added
-	// Built is true if all records without a mark have their rows. Enforced is true if marks are refused.
+	// Built is true if all records without a mark have their rows. Enforced is true if marks are
+	// refused.
 	Built    bool `json:"built"`
 	Enforced bool `json:"enforced"`
 }
@@ -129,8 +133,9 @@ func (t IndexedTable[T]) noted(tx txReader, x boundIndex[T], record string) (boo
 	return false, nil
 }
 
-// unmark returns the keys that are obsolete once a record has the rows that are wanted. If it cannot decrypt the stale
-// copy, it leaves the copy's rows to sweep. Without room for the flag, the copy stays.
+// unmark returns the keys that are obsolete once a record has the rows that are wanted. If it
+// cannot decrypt the stale copy, it leaves the copy's rows to sweep. Without room for the flag, the
+// copy stays.
 func (t IndexedTable[T]) unmark(tx *Tx, x boundIndex[T], record string, wanted []indexRow, room deletionRoom) (obsolete []string, err error) {
 	stale, err := optional(tx.Get(t.stalePrefix(x.Name) + record))
 	switch {
@@ -145,14 +150,16 @@ func (t IndexedTable[T]) unmark(tx *Tx, x boundIndex[T], record string, wanted [
 	return append(obsolete, t.markPrefix(x.Name)+record), err
 }
 
-// needsOtherKeys reports whether the Codec lacks the key of a stale copy. Like oldValues, it allows that the Codec panics.
+// needsOtherKeys reports whether the Codec lacks the key of a stale copy. Like oldValues, it allows
+// that the Codec panics.
 func (t IndexedTable[T]) needsOtherKeys(stale Item) bool {
 	defer func() { _ = recover() }()
 	_, err := t.records().Decode(stale, nil)
 	return sealed.NeedsOtherKeys(err)
 }
 
-// catchUp gives a marked record its rows. It reports a problem, and leaves the mark, if that is impossible.
+// catchUp gives a marked record its rows. It reports a problem, and leaves the mark, if that is
+// impossible.
 func (t IndexedTable[T]) catchUp(tx *Tx, x boundIndex[T], record string) (problem, err error) {
 	item, err := optional(tx.Sub(t.Prefix).Get(record))
 	if err != nil {
@@ -179,7 +186,8 @@ func (t IndexedTable[T]) catchUp(tx *Tx, x boundIndex[T], record string) (proble
 	return nil, changeRows(tx, record, wanted, WithLease(item.Lease), obsolete, nil)
 }
 
-// catchUpJob returns the job that catches up with the records whose marks or stale copies are below prefix.
+// catchUpJob returns the job that catches up with the records whose marks or stale copies are below
+// prefix.
 func (t IndexedTable[T]) catchUpJob(x boundIndex[T], first Revision, prefix string) batchJob[error] {
 	job := batchJob[error]{store: t.Store, shared: []string{t.listKey(), t.stateKey(x.Name)}}
 	job.subject = func(key string) string { return t.Prefix + key[len(prefix):] }
@@ -205,8 +213,8 @@ func (t IndexedTable[T]) catchUpKeys(ctx context.Context, x boundIndex[T], first
 	return problems, err
 }
 
-// catchUpAll visits each mark once. It returns the first problem that it has met; duplicates come first.
-// It leaves later marks, and those of records that are marked again during each attempt.
+// catchUpAll visits each mark once. It returns the first problem that it has met; duplicates come
+// first. It leaves later marks, and those of records that are marked again during each attempt.
 func (t IndexedTable[T]) catchUpAll(ctx context.Context, x boundIndex[T], first Revision) (problem, err error) {
 	for _, prefix := range []string{t.markPrefix(x.Name), t.stalePrefix(x.Name)} {
 		err := inBatches(ctx, t.Store, All().under(prefix), fromNow, func(keys []string) error {
@@ -233,7 +241,8 @@ func worse(earlier, later error) error {
 
 func isDuplicate(err error) bool { return errors.As(err, new(*UniqueError)) }
 
-// markedRows returns the rows within r that the marked records lack, sorted, and the keys of all marks.
+// markedRows returns the rows within r that the marked records lack, sorted, and the keys of all
+// marks.
 func (s *indexSearch[T]) markedRows() (rows []Item, marks []string, err error) {
 	prefix := s.table.markPrefix(s.index.Name)
 	var records []string
@@ -270,7 +279,8 @@ func (s *indexSearch[T]) markedRows() (rows []Item, marks []string, err error) {
 	return rows, marks, nil
 }
 
-// peek reads a marked record without making an Update depend on it. Its dependence on the marks and rows is enough.
+// peek reads a marked record without making an Update depend on it. Its dependence on the marks and
+// rows is enough.
 func peek(tx txReader, key string) (Item, error) {
 	if writing, ok := tx.(frozenTx); ok {
 		if _, own := writing.writes.byKey[writing.prefix+key]; !own {
@@ -282,8 +292,9 @@ func peek(tx txReader, key string) (Item, error) {
 
 var errDropped = errors.New("has been dropped")
 
-// stillListed returns the list and the state of an index, or an error if the index has been dropped. Writers may have
-// ignored it for a while, even if it was added again. first is its indexState.First.
+// stillListed returns the list and the state of an index, or an error if the index has been
+// dropped. Writers may have ignored it for a while, even if it was added again. first is its
+// indexState.First.
 func (t IndexedTable[T]) stillListed(tx *Tx, name string, first Revision) (l *indexList, state indexState, err error) {
 	if l, err = t.readList(tx); err != nil {
 		return nil, state, err

@@ -5,8 +5,9 @@ import (
 	"strings"
 )
 
-// Migrate is like [Table.Migrate], and changes each record together with its index rows. It stops with a *UniqueError
-// at a record whose new form has a unique value of another record. The key progress must also lie outside IndexPrefix.
+// Migrate is like [Table.Migrate], and changes each record together with its index rows. It stops
+// with a *UniqueError at a record whose new form has a unique value of another record. The key
+// progress must also lie outside IndexPrefix.
 func (t IndexedTable[T]) Migrate(ctx context.Context, progress string, change func(T) T) error {
 	if err := t.validate(); err != nil {
 		return err
@@ -33,7 +34,8 @@ func (t IndexedTable[T]) replace(tx *Tx, writes []*recordWrite[T]) error {
 	return err
 }
 
-// otherConditions leaves out the keys that each write of the record changes. Otherwise a busy record would fail its batch.
+// otherConditions leaves out the keys that each write of the record changes. Otherwise a busy
+// record would fail its batch.
 func (t IndexedTable[T]) otherConditions(tx *Tx, old Item) (conditions []Compare, err error) {
 	indexes, err := t.maintained(tx)
 	if err != nil {
@@ -42,7 +44,8 @@ func (t IndexedTable[T]) otherConditions(tx *Tx, old Item) (conditions []Compare
 	record := old.Key[len(t.Prefix):]
 	implied := map[Range]bool{Key(old.Key): true}
 	for _, x := range indexes.declared {
-		// Only a write of the record creates a stale copy. If catchUp removes the copy, tx merely deletes its rows again.
+		// Only a write of the record creates a stale copy. If catchUp removes the copy, tx merely
+		// deletes its rows again.
 		implied[Key(t.stalePrefix(x.Name)+record)] = !x.Unique
 	}
 	for i, values := range t.oldValues(indexes.declared, old) {

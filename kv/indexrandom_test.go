@@ -19,8 +19,9 @@ import (
 	"github.com/replkv/replkv/replkvtest"
 )
 
-// TestIndexesUnderFailover writes at random through all members and a client, while leaders crash and
-// an index is added. In the end, each index must equal one that is built from a copy of the records.
+// TestIndexesUnderFailover writes at random through all members and a client, while leaders crash
+// and an index is added. In the end, each index must equal one that is built from a copy of the
+// records.
 func TestIndexesUnderFailover(t *testing.T) {
 	sweep.Heavy(t)
 	forSeeds(t, 30, indexesUnderFailover)

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Lookup returns the record that has this value in an index, or ErrNotFound. If several records have
-// it, Lookup returns the one with the lowest key.
+// Lookup returns the record that has this value in an index, or ErrNotFound. If several records
+// have it, Lookup returns the one with the lowest key.
 func (t IndexedTable[T]) Lookup(ctx context.Context, index, value string, opts ...ReadOption) (Entry[T], error) {
 	scan := []ScanOption{Limit(1)}
 	for _, opt := range opts {
@@ -25,11 +25,12 @@ func firstEntry[T any](entries iter.Seq2[Entry[T], error]) (Entry[T], error) {
 }
 
 // Find yields the records whose values in an index are in r, ordered by value and then by key. A
-// record appears once for each of its values in r. Find reads at one revision, like Scan, and accepts
-// the same options except KeysOnly. A record that cannot be decoded comes with ErrUndecodable, and the loop may go on.
+// record appears once for each of its values in r. Find reads at one revision, like Scan, and
+// accepts the same options except KeysOnly. A record that cannot be decoded comes with
+// ErrUndecodable, and the loop may go on.
 //
-// A record that cannot be decoded keeps its values in unique indexes. A lookup misses it if a program that does not declare
-// the index has written it.
+// A record that cannot be decoded keeps its values in unique indexes. A lookup misses it if a
+// program that does not declare the index has written it.
 func (t IndexedTable[T]) Find(ctx context.Context, index string, r Range, opts ...ScanOption) iter.Seq2[Entry[T], error] {
 	return func(yield func(Entry[T], error) bool) {
 		s, err := t.search(ctx, index, r, opts)
@@ -47,9 +48,10 @@ func (t IndexedTable[T]) Find(ctx context.Context, index string, r Range, opts .
 // Count returns the number of values in r that an index has. It reads the index rows but not the
 // records, so it also counts rows that Rebuild would remove.
 //
-// While the index lags behind a writer that does not declare it, Count reads the records too. If you replace or delete a
-// record that cannot be decoded, the count is too high until the next Rebuild. In rare cases, that also happens after a
-// Build of v0.5.0 or older has run beside a newer release that does not declare the index.
+// While the index lags behind a writer that does not declare it, Count reads the records too. If
+// you replace or delete a record that cannot be decoded, the count is too high until the next
+// Rebuild. In rare cases, that also happens after a Build of v0.5.0 or older has run beside a newer
+// release that does not declare the index.
 func (t IndexedTable[T]) Count(ctx context.Context, index string, r Range, opts ...ReadOption) (int64, error) {
 	var scan []ScanOption
 	for _, opt := range opts {
@@ -88,8 +90,8 @@ func (t IndexedView[T]) Lookup(index, value string) (Entry[T], error) {
 	return firstEntry(t.Find(index, Key(value), Limit(1)))
 }
 
-// Find yields the records whose values in an index are in r, like IndexedTable.Find. It accepts Limit
-// and Reverse. In an Update, the loop does not find what its body has added to the index.
+// Find yields the records whose values in an index are in r, like IndexedTable.Find. It accepts
+// Limit and Reverse. In an Update, the loop does not find what its body has added to the index.
 func (t IndexedView[T]) Find(index string, r Range, opts ...ScanOption) iter.Seq2[Entry[T], error] {
 	return func(yield func(Entry[T], error) bool) {
 		o, err := txScanOptions(r, opts)
@@ -119,8 +121,8 @@ type indexSearch[T any] struct {
 	limit   int
 	reverse bool
 	root    *ReadTx // the view behind tx, which belongs to this search
-	// prefetch, if it is not nil, reads these keys at once. Their Gets then work even if a slow loop
-	// has outlasted the history.
+	// prefetch, if it is not nil, reads these keys at once. Their Gets then work even if a slow
+	// loop has outlasted the history.
 	prefetch func(keys []string) error
 }
 
@@ -197,8 +199,8 @@ func (s *indexSearch[T]) sort(rows []Item) {
 // searchRows is how many rows a search reads at a time.
 const searchRows = 64
 
-// run calls found for each record, with the key of its row, until found returns false. The error that found gets is
-// nil, or matches ErrUndecodable.
+// run calls found for each record, with the key of its row, until found returns false. The error
+// that found gets is nil, or matches ErrUndecodable.
 func (s *indexSearch[T]) run(found func(e Entry[T], row string, undecodable error) bool) error {
 	size := searchRows
 	if s.limit > 0 {
@@ -264,7 +266,8 @@ func (s *indexSearch[T]) fetch(keys []string) error {
 	return nil
 }
 
-// record returns the record that a row leads to. ok is false if the row is stale. It is true if the record cannot be decoded.
+// record returns the record that a row leads to. ok is false if the row is stale. It is true if the
+// record cannot be decoded.
 func (s *indexSearch[T]) record(row Item) (e Entry[T], ok bool, err error) {
 	value, key := s.index.parse(row)
 	if key == "" {

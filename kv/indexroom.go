@@ -5,17 +5,18 @@ import (
 	"errors"
 )
 
-// This file lets the deletion of a marked record pass in a full store, which refuses a transaction that sets the sweep flag.
-// The record's first mark came with that flag or with a stale copy. A deletion relies on that only if it must, because a
-// sweep of v0.5.0 keeps the rows of marked records.
+// This file lets the deletion of a marked record pass in a full store, which refuses a transaction
+// that sets the sweep flag. The record's first mark came with that flag or with a stale copy. A
+// deletion relies on that only if it must, because a sweep of v0.5.0 keeps the rows of marked
+// records.
 
 // deletionRoom is what a write assumes about the quota and the disks.
 type deletionRoom int
 
 const (
 	hasRoom deletionRoom = iota
-	// noRoom sets no flag for a marked record, and leaves its stale copy to removeCopies. The writes in a caller's Update
-	// always assume it, because they have no second attempt.
+	// noRoom sets no flag for a marked record, and leaves its stale copy to removeCopies. The
+	// writes in a caller's Update always assume it, because they have no second attempt.
 	noRoom
 )
 

@@ -102,7 +102,8 @@ func TestDeletionWithACopyOnAFullDisk(t *testing.T) {
 	}
 }
 
-// TestDeletionAfterAnOlderSweep ends a sweep as v0.5.0 does, which keeps the rows of a marked record that are still right.
+// TestDeletionAfterAnOlderSweep ends a sweep as v0.5.0 does, which keeps the rows of a marked
+// record that are still right.
 func TestDeletionAfterAnOlderSweep(t *testing.T) {
 	for name, remove := range deletions {
 		t.Run(name, func(t *testing.T) {

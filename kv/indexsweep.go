@@ -11,8 +11,9 @@ import (
 	"github.com/replkv/replkv/internal/base/walk"
 )
 
-// This file removes obsolete rows. A program that does not declare an index cannot tell which rows a record had, so it
-// sets the index's sweep flag. A sweep compares each row with its record, and then deletes the flag unless that has been set again.
+// This file removes obsolete rows. A program that does not declare an index cannot tell which rows
+// a record had, so it sets the index's sweep flag. A sweep compares each row with its record, and
+// then deletes the flag unless that has been set again.
 
 func (t IndexedTable[T]) sweepFlag(name string) string { return t.stalePrefix(name) }
 func (t IndexedTable[T]) sweepKey(name string) string  { return t.indexPrefix() + "sweep/" + name }
@@ -48,8 +49,9 @@ func (t IndexedTable[T]) sweep(ctx context.Context, x enlisted[T]) error {
 // stopsSweep reports whether a problem is a record whose key the Codec lacks.
 func stopsSweep(p IndexProblem) bool { return sealed.NeedsOtherKeys(p.Err) }
 
-// sweepRow also deletes the rows of a marked record, because that can lose its values without setting the flag again.
-// Lookups find it by its mark, and catchUp writes its rows. A unique index is swept only once it has no marks.
+// sweepRow also deletes the rows of a marked record, because that can lose its values without
+// setting the flag again. Lookups find it by its mark, and catchUp writes its rows. A unique index
+// is swept only once it has no marks.
 func (c *indexCheck[T]) sweepRow(row Item) error {
 	x := c.indexes[0]
 	_, record := x.parse(row)
@@ -91,7 +93,8 @@ func (t IndexedTable[T]) endSweep(ctx context.Context, name string, began Revisi
 	return err
 }
 
-// sweep goes through tidyRows rows, or through least if that is more. It returns true if it has ended the sweep.
+// sweep goes through tidyRows rows, or through least if that is more. It returns true if it has
+// ended the sweep.
 func (p tidyStep[T]) sweep(ctx context.Context, flag Item, least int) (ended bool, err error) {
 	t, x := p.table, p.index
 	stored, err := optional(p.at.Get(t.sweepKey(x.Name)))
@@ -149,7 +152,8 @@ func (p tidyStep[T]) sweepAfter(ctx context.Context, after string, n int) (rows 
 	return rows, walk.Divide(rows, fewerMayFit, func(rows []Item) error { return p.sweepRows(ctx, rows) })
 }
 
-// sweepRows tries once to sweep the rows. It returns errLeft unless that has worked for all of them.
+// sweepRows tries once to sweep the rows. It returns errLeft unless that has worked for all of
+// them.
 func (p tidyStep[T]) sweepRows(ctx context.Context, rows []Item) error {
 	t, x := p.table, p.index
 	job := t.checkJob([]enlisted[T]{x}, true, (*indexCheck[T]).sweepRow)

@@ -15,7 +15,8 @@ import (
 	"github.com/replkv/replkv/tuple"
 )
 
-// afterDeploy fills a table whose index byAge lags by one write, and has done so for long enough that lookups sweep it.
+// afterDeploy fills a table whose index byAge lags by one write, and has done so for long enough
+// that lookups sweep it.
 func afterDeploy(t *testing.T, s kv.KV, records int) {
 	load(t, users(s, byAge), records)
 	put(t, users(s), "1", user{Age: -1})
@@ -51,7 +52,8 @@ func TestLookupsWithShortDeadlinesMakeAnIndexReady(t *testing.T) {
 	})
 }
 
-// TestLookupAnswersFirstAndSweepsLittle counts the records that each lookup decodes before and after its answer.
+// TestLookupAnswersFirstAndSweepsLittle counts the records that each lookup decodes before and
+// after its answer.
 func TestLookupAnswersFirstAndSweepsLittle(t *testing.T) {
 	onBoth(t, func(t *testing.T, s kv.KV) {
 		afterDeploy(t, s, 1500)
@@ -120,7 +122,8 @@ func TestConcurrentLookupsTakeOneStep(t *testing.T) {
 	})
 }
 
-// TestRareLookupsKeepUpWithAWriter lets a release without the index change half of the records between two lookups.
+// TestRareLookupsKeepUpWithAWriter lets a release without the index change half of the records
+// between two lookups.
 func TestRareLookupsKeepUpWithAWriter(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {

@@ -14,12 +14,12 @@ import (
 )
 
 // Set stores value under key, and updates the indexes. It returns a *UniqueError if another record
-// has one of its unique values. The index rows get the lease of the record. With TTL, Set takes three
-// writes instead of one, because it has to create that lease first.
+// has one of its unique values. The index rows get the lease of the record. With TTL, Set takes
+// three writes instead of one, because it has to create that lease first.
 //
-// Set refuses a record that it could not decode again. Each indexed value is a key of its own, which every Set of the
-// record writes, and which counts towards the limits of a transaction and of a lease. The indexed value and the record's
-// key together must not exceed the size limit of a key.
+// Set refuses a record that it could not decode again. Each indexed value is a key of its own,
+// which every Set of the record writes, and which counts towards the limits of a transaction and of
+// a lease. The indexed value and the record's key together must not exceed the size limit of a key.
 func (t IndexedTable[T]) Set(ctx context.Context, key string, value T, opts ...SetOption) (Revision, error) {
 	w, err := t.newWrite(key, value, opts)
 	if err != nil {
@@ -34,10 +34,12 @@ func (t IndexedTable[T]) Set(ctx context.Context, key string, value T, opts ...S
 	return rev, err
 }
 
-// Delete deletes key and its index rows. If these cannot be worked out, or are too many for a transaction, it leaves them to Rebuild.
+// Delete deletes key and its index rows. If these cannot be worked out, or are too many for a
+// transaction, it leaves them to Rebuild.
 //
-// While the quota is exceeded, no index can be dropped. A program that does not declare every index can then delete only
-// records that are already marked as missing from those indexes; see docs/indexes.md.
+// While the quota is exceeded, no index can be dropped. A program that does not declare every index
+// can then delete only records that are already marked as missing from those indexes; see
+// docs/indexes.md.
 func (t IndexedTable[T]) Delete(ctx context.Context, key string, opts ...DeleteOption) (DeleteResult, error) {
 	var o DeleteOptions
 	for _, opt := range opts {
@@ -106,9 +108,9 @@ type IndexedTx[T any] struct {
 	tx *Tx
 }
 
-// Set stores value under key when the transaction commits. It checks unique indexes immediately, and
-// writes nothing if it returns a *UniqueError. It accepts neither conditions nor TTL: read the key, and
-// use WithLease.
+// Set stores value under key when the transaction commits. It checks unique indexes immediately,
+// and writes nothing if it returns a *UniqueError. It accepts neither conditions nor TTL: read the
+// key, and use WithLease.
 //
 // To swap the unique values of two records, first give one of them a temporary value.
 func (t IndexedTx[T]) Set(key string, value T, opts ...SetOption) error {
@@ -234,9 +236,10 @@ func (t IndexedTable[T]) apply(tx *Tx, indexes upkeep[T], w *recordWrite[T]) (ol
 	})
 }
 
-// changeRows writes the rows that are wanted, calls write unless it is nil, and deletes the obsolete keys. In this order, a caller
-// that ignores an error leaves extra rows, but no record without its rows. Rows that have not changed are written, too,
-// because the old record may have bypassed the indexes.
+// changeRows writes the rows that are wanted, calls write unless it is nil, and deletes the
+// obsolete keys. In this order, a caller that ignores an error leaves extra rows, but no record
+// without its rows. Rows that have not changed are written, too, because the old record may have
+// bypassed the indexes.
 func changeRows(tx *Tx, record string, wanted []indexRow, lease SetOption, obsolete []string, write func() error) (err error) {
 	for _, row := range wanted {
 		if err := tx.Set(row.key, row.content, lease); err != nil {
@@ -293,8 +296,8 @@ func (t IndexedTable[T]) neededRows(tx *Tx, indexes []boundIndex[T], record stri
 	return rows, nil
 }
 
-// checkUnique returns a *UniqueError if row, which may be the zero Item, leads to another record that
-// really has the value.
+// checkUnique returns a *UniqueError if row, which may be the zero Item, leads to another record
+// that really has the value.
 func (t IndexedTable[T]) checkUnique(tx txReader, x boundIndex[T], value, record string, row Item) error {
 	holder := string(row.Value)
 	if !x.Unique || holder == "" || holder == record {
@@ -307,7 +310,8 @@ func (t IndexedTable[T]) checkUnique(tx txReader, x boundIndex[T], value, record
 	return err
 }
 
-// has reports whether a record exists and has this value. A record that cannot be decoded keeps the values of its rows.
+// has reports whether a record exists and has this value. A record that cannot be decoded keeps the
+// values of its rows.
 func (t IndexedTable[T]) has(tx txReader, x boundIndex[T], record, value string) (has bool, undecodable, err error) {
 	item, err := optional(tx.Get(t.Prefix + record))
 	if err != nil || item.Key == "" {
@@ -317,7 +321,8 @@ func (t IndexedTable[T]) has(tx txReader, x boundIndex[T], record, value string)
 	return undecodable != nil || slices.Contains(x.Values(e.Value), value), undecodable, nil
 }
 
-// storedValues returns the values of a stored record. It has none if it is the zero Item, or cannot be decoded.
+// storedValues returns the values of a stored record. It has none if it is the zero Item, or cannot
+// be decoded.
 func (t IndexedTable[T]) storedValues(x boundIndex[T], record Item) []string {
 	if e, err := t.records().Decode(record, nil); err == nil && record.Key != "" {
 		return x.values(e.Value)
@@ -325,8 +330,9 @@ func (t IndexedTable[T]) storedValues(x boundIndex[T], record Item) []string {
 	return nil
 }
 
-// oldValues returns the values of a record that is being replaced, for each index. That must be possible whatever it
-// contains, so it has none if it cannot be decoded, or makes the program's functions panic.
+// oldValues returns the values of a record that is being replaced, for each index. That must be
+// possible whatever it contains, so it has none if it cannot be decoded, or makes the program's
+// functions panic.
 func (t IndexedTable[T]) oldValues(indexes []boundIndex[T], old Item) (values [][]string) {
 	defer func() { _ = recover() }()
 	if e, err := t.records().Decode(old, nil); err == nil {
@@ -372,9 +378,10 @@ func keyFits(tx *Tx, key string) bool {
 	return tx.limits.KeyBytes <= 0 || len(tx.prefix)+len(key) <= tx.limits.KeyBytes
 }
 
-// ttlLeases gives each write with a TTL a lease. A transaction cannot attach other keys to a lease that
-// it creates. So ttlLeases sets a temporary key with that TTL, and release deletes it after the writes.
-// Unlike a lease from Grant, such a lease ends with its last key, and any KV can create it.
+// ttlLeases gives each write with a TTL a lease. A transaction cannot attach other keys to a lease
+// that it creates. So ttlLeases sets a temporary key with that TTL, and release deletes it after
+// the writes. Unlike a lease from Grant, such a lease ends with its last key, and any KV can create
+// it.
 func (t IndexedTable[T]) ttlLeases(ctx context.Context, writes []*recordWrite[T]) (release func(), err error) {
 	writes = slices.DeleteFunc(slices.Clone(writes), func(w *recordWrite[T]) bool { return w.TTL == 0 })
 	if len(writes) == 0 {

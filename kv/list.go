@@ -10,21 +10,23 @@ import (
 
 // ListEntry is a key, or a group of keys, that List has found.
 type ListEntry struct {
-	// Item has only its Key if Group is set. That is the common prefix of the group, and ends with the delimiter.
+	// Item has only its Key if Group is set. That is the common prefix of the group, and ends with
+	// the delimiter.
 	Item
 	Group bool
 }
 
-// A page of List has listWaste keys for each entry that the page before it has finished, within these limits. So large groups
-// are skipped, and small ones are read through.
+// A page of List has listWaste keys for each entry that the page before it has finished, within
+// these limits. So large groups are skipped, and small ones are read through.
 const leastListPage, mostListPage, listWaste = 2, 1000, 8
 
-// List yields the keys that begin with prefix, as a file system lists a directory, or S3 a bucket. Keys that contain the delimiter
-// after the prefix form a group, which is yielded once. So "a/b", "a/c/d" and "a/c/e" give the key "a/b" and the group "a/c/"
-// for the prefix "a/" and the delimiter "/". Without a delimiter, there are no groups.
+// List yields the keys that begin with prefix, as a file system lists a directory, or S3 a bucket.
+// Keys that contain the delimiter after the prefix form a group, which is yielded once. So "a/b",
+// "a/c/d" and "a/c/e" give the key "a/b" and the group "a/c/" for the prefix "a/" and the delimiter
+// "/". Without a delimiter, there are no groups.
 //
-// The entries are in key order, and all are read at one revision. The cost follows their number, and not the size of the
-// groups. The options are those of Scan, and Limit counts entries.
+// The entries are in key order, and all are read at one revision. The cost follows their number,
+// and not the size of the groups. The options are those of Scan, and Limit counts entries.
 func List(ctx context.Context, s KV, prefix, delimiter string, opts ...ScanOption) iter.Seq2[ListEntry, error] {
 	var o ScanOptions
 	for _, opt := range opts {

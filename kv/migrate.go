@@ -8,23 +8,27 @@ import (
 	"slices"
 )
 
-// Migrate calls change for each record, and stores the result with the record's remaining TTL. The table stays in use meanwhile.
+// Migrate calls change for each record, and stores the result with the record's remaining TTL. The
+// table stays in use meanwhile.
 //
-// It works in batches, each of which commits together with the key progress of t.Store. So no record is changed twice,
-// even if several replicas call Migrate at once. If it fails or the process dies, call it again. Once it has succeeded, further
-// calls with that key change nothing. The key must lie outside the table, and nothing else may use it.
+// It works in batches, each of which commits together with the key progress of t.Store. So no
+// record is changed twice, even if several replicas call Migrate at once. If it fails or the
+// process dies, call it again. Once it has succeeded, further calls with that key change nothing.
+// The key must lie outside the table, and nothing else may use it.
 //
-// Migrate never overwrites a concurrent write, and never brings back a deleted record. It assumes that whatever is written
-// to the table after its start has the new form already, and may or may not pass such a record to change. So change must return a
-// record of the new form as it is, and a table's migrations must run one after another. change must not have side
-// effects, because it may be called again if its result was not stored. Let each write of your program apply change,
-// also one that only concerns another field. Otherwise a busy record can keep its old form.
+// Migrate never overwrites a concurrent write, and never brings back a deleted record. It assumes
+// that whatever is written to the table after its start has the new form already, and may or may
+// not pass such a record to change. So change must return a record of the new form as it is, and a
+// table's migrations must run one after another. change must not have side effects, because it may
+// be called again if its result was not stored. Let each write of your program apply change, also
+// one that only concerns another field. Otherwise a busy record can keep its old form.
 //
-// Migrate stops at a record that cannot be decoded, or whose new form cannot be stored. If the call has stored batches
-// before that, its error also matches ErrOutcomeUnknown. The next call stops at the same record, with OutcomeNotDone.
+// Migrate stops at a record that cannot be decoded, or whose new form cannot be stored. If the call
+// has stored batches before that, its error also matches ErrOutcomeUnknown. The next call stops at
+// the same record, with OutcomeNotDone.
 //
-// If a table has no Prefix because it takes a whole Sub, migrate a table on the parent store, with the prefix of the Sub
-// as its Prefix.
+// If a table has no Prefix because it takes a whole Sub, migrate a table on the parent store, with
+// the prefix of the Sub as its Prefix.
 func (t Table[T]) Migrate(ctx context.Context, progress string, change func(T) T) error {
 	target := migrationTarget[T]{newWrite: t.newWrite, replace: t.replace}
 	m := migration[T]{records: t, target: target, progress: progress, change: change}
@@ -38,7 +42,8 @@ type migrationTarget[T any] struct {
 	newWrite func(key string, value T) (*recordWrite[T], error)
 	// replace stores records that exist.
 	replace func(tx *Tx, writes []*recordWrite[T]) error
-	// otherConditions returns what must hold at the commit of tx, which replaces old, besides that old is unchanged. It may be nil.
+	// otherConditions returns what must hold at the commit of tx, which replaces old, besides that
+	// old is unchanged. It may be nil.
 	otherConditions func(tx *Tx, old Item) ([]Compare, error)
 }
 
@@ -174,8 +179,9 @@ func (m *migration[T]) together(ctx context.Context, items []Item, rev Revision,
 	return err
 }
 
-// separately migrates each record that is not written before the commit, and returns the keys of those that it knows
-// to have been written. The progress passes all records, so any other conflict must fail the whole transaction.
+// separately migrates each record that is not written before the commit, and returns the keys of
+// those that it knows to have been written. The progress passes all records, so any other conflict
+// must fail the whole transaction.
 func (m *migration[T]) separately(ctx context.Context, keys []string, reached string) (written []string, err error) {
 	g, err := newGuessing(ctx, m.records.Store, slices.Concat(m.target.shared, keys))
 	if err != nil {
@@ -204,7 +210,8 @@ func (m *migration[T]) separately(ctx context.Context, keys []string, reached st
 	return written, err
 }
 
-// nest adds a step to txn that migrates a record unless the record has been written. tx must be new.
+// nest adds a step to txn that migrates a record unless the record has been written. tx must be
+// new.
 func (m *migration[T]) nest(txn *Txn, tx *Tx, key string) error {
 	old, err := optional(tx.Get(key))
 	if err != nil || old.Key == "" {
@@ -292,7 +299,8 @@ func (m *migration[T]) prepare(item Item) (*recordWrite[T], error) {
 	return w, nil
 }
 
-// resolve is g.resolve, unless g has records that another call has migrated. That keeps change from getting its own results.
+// resolve is g.resolve, unless g has records that another call has migrated. That keeps change from
+// getting its own results.
 func (m *migration[T]) resolve(ctx context.Context, g *guessing, read func() error) error {
 	if err := g.fetch(ctx); err != nil {
 		return withOutcome(err, OutcomeNotDone)

@@ -20,7 +20,8 @@ func tagged(u user) user {
 	return u
 }
 
-// wantTaggedOnce allows that a record was skipped if a concurrent writer has given it an age of 1000 or more.
+// wantTaggedOnce allows that a record was skipped if a concurrent writer has given it an age of
+// 1000 or more.
 func wantTaggedOnce(t *testing.T, s kv.KV) {
 	t.Helper()
 	for e, err := range users(s).Scan(t.Context(), kv.All()) {
@@ -150,7 +151,8 @@ func TestMigrateOnSeveralReplicas(t *testing.T) {
 	})
 }
 
-// TestMigrateYieldsToWriters writes one record and deletes another between each read and its commit.
+// TestMigrateYieldsToWriters writes one record and deletes another between each read and its
+// commit.
 func TestMigrateYieldsToWriters(t *testing.T) {
 	for _, records := range []int{1, 30} {
 		onBoth(t, func(t *testing.T, s kv.KV) {
@@ -174,7 +176,8 @@ func TestMigrateYieldsToWriters(t *testing.T) {
 	}
 }
 
-// TestMigrateInterrupted disturbs each commit of a migration that has a hot record, and that does not declare every index.
+// TestMigrateInterrupted disturbs each commit of a migration that has a hot record, and that does
+// not declare every index.
 func TestMigrateInterrupted(t *testing.T) {
 	sweep.Heavy(t)
 	for name, disturb := range map[string]func(context.Context, kv.KV, kv.Txn) (kv.TxnResult, error){

@@ -6,7 +6,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// TestMigrateEndsRetries stops at the last record. Only a call that has stored some batches may invite another.
+// TestMigrateEndsRetries stops at the last record. Only a call that has stored some batches may
+// invite another.
 func TestMigrateEndsRetries(t *testing.T) {
 	for name, c := range map[string]struct {
 		key, value    string

@@ -14,7 +14,8 @@ const (
 	migratedUpTo = "after " // + the key of a record, without Prefix
 )
 
-// load reads the progress key at the revision atLeast, or at a later one. If atLeast is 0, the read has no option.
+// load reads the progress key at the revision atLeast, or at a later one. If atLeast is 0, the read
+// has no option.
 func (m *migration[T]) load(ctx context.Context, atLeast Revision) error {
 	item, err := optional(m.records.Store.Get(ctx, m.progress, AtLeast(atLeast)))
 	if err != nil {
@@ -54,7 +55,8 @@ func (m *migration[T]) commit(ctx context.Context, txn Txn, reached string) (Txn
 
 var errMoved = errors.New("another call has moved the progress")
 
-// advance notes the progress after a commit that has succeeded or failed at rev. It turns a conflict with another call into errMoved.
+// advance notes the progress after a commit that has succeeded or failed at rev. It turns a
+// conflict with another call into errMoved.
 func (m *migration[T]) advance(ctx context.Context, reached string, rev Revision, err error) error {
 	if err == nil {
 		m.committed = true

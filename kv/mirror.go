@@ -10,11 +10,13 @@ import (
 	"github.com/replkv/replkv/internal/base/sealed"
 )
 
-// Mirror is a copy of a Table in memory, which a watch keeps current. Reading it costs no call of the store. It always
-// shows the table as of one revision, which falls behind while the cluster cannot be reached. It is safe for concurrent
-// use. All callers get the same values, so they must not change them.
+// Mirror is a copy of a Table in memory, which a watch keeps current. Reading it costs no call of
+// the store. It always shows the table as of one revision, which falls behind while the cluster
+// cannot be reached. It is safe for concurrent use. All callers get the same values, so they must
+// not change them.
 //
-// While the member refuses further watches (Config.MaxWatches), the Mirror reads the table again about once a second.
+// While the member refuses further watches (Config.MaxWatches), the Mirror reads the table again
+// about once a second.
 type Mirror[T any] struct {
 	life context.Context
 	stop context.CancelFunc
@@ -35,12 +37,12 @@ type mirrored[T any] struct {
 	err error
 }
 
-// Mirror returns a copy of the table once that is complete. The copy follows the table until ctx is done, or the store is closed.
-// To limit only the start, use [Table.OpenMirror].
+// Mirror returns a copy of the table once that is complete. The copy follows the table until ctx is
+// done, or the store is closed. To limit only the start, use [Table.OpenMirror].
 func (t Table[T]) Mirror(ctx context.Context) (*Mirror[T], error) { return t.mirror(ctx, ctx) }
 
-// OpenMirror is like Mirror, but ctx limits only the start. The copy follows the table until [Mirror.Close] is called, or the
-// store is closed.
+// OpenMirror is like Mirror, but ctx limits only the start. The copy follows the table until
+// [Mirror.Close] is called, or the store is closed.
 func (t Table[T]) OpenMirror(ctx context.Context) (*Mirror[T], error) {
 	return t.mirror(ctx, context.WithoutCancel(ctx))
 }
@@ -89,7 +91,8 @@ func (m *Mirror[T]) apply(c TableChange[T], err error) {
 	}
 }
 
-// stoppedLocked returns why the Mirror has stopped, or nil. It does not wait for the watch to notice that.
+// stoppedLocked returns why the Mirror has stopped, or nil. It does not wait for the watch to
+// notice that.
 func (m *Mirror[T]) stoppedLocked() error {
 	if m.err == nil && m.life.Err() != nil {
 		return notDone("Mirror", Ended(m.life))
@@ -97,8 +100,9 @@ func (m *Mirror[T]) stoppedLocked() error {
 	return m.err
 }
 
-// Get returns the entry stored under key, ErrNotFound or ErrUndecodable. After the Mirror has stopped, it returns the last
-// entry that it has seen, which is zero if there was none, together with the reason.
+// Get returns the entry stored under key, ErrNotFound or ErrUndecodable. After the Mirror has
+// stopped, it returns the last entry that it has seen, which is zero if there was none, together
+// with the reason.
 func (m *Mirror[T]) Get(key string) (Entry[T], error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -112,8 +116,9 @@ func (m *Mirror[T]) Get(key string) (Entry[T], error) {
 	return e.Entry, e.err
 }
 
-// AsOf returns the revision of the copy, and when a member has last sent a change or confirmed that there is none. A member
-// that has a leader does so four times a second, so an older time means that the copy may be behind.
+// AsOf returns the revision of the copy, and when a member has last sent a change or confirmed that
+// there is none. A member that has a leader does so four times a second, so an older time means
+// that the copy may be behind.
 func (m *Mirror[T]) AsOf() (Revision, time.Time) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -123,10 +128,10 @@ func (m *Mirror[T]) AsOf() (Revision, time.Time) {
 // Close stops the Mirror. It is safe to call it more than once.
 func (m *Mirror[T]) Close() { m.stop() }
 
-// All returns a new map with all values that can be decoded, and a channel that is closed after the next change, or when the
-// Mirror has stopped. The error says why it has stopped. The map then has the last values. The error is also set while a value
-// cannot be decrypted, so that a wrong key does not look like an empty table. That error matches ErrUndecodable, and the
-// Mirror goes on.
+// All returns a new map with all values that can be decoded, and a channel that is closed after the
+// next change, or when the Mirror has stopped. The error says why it has stopped. The map then has
+// the last values. The error is also set while a value cannot be decrypted, so that a wrong key
+// does not look like an empty table. That error matches ErrUndecodable, and the Mirror goes on.
 func (m *Mirror[T]) All() (values map[string]T, changed <-chan struct{}, stopped error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -142,8 +147,8 @@ func (m *Mirror[T]) All() (values map[string]T, changed <-chan struct{}, stopped
 	return values, m.changed, cmp.Or(m.stoppedLocked(), refused)
 }
 
-// Await waits until the copy includes a revision, such as that of the caller's own write. If that revision has not changed
-// the table, this takes up to a quarter of a second.
+// Await waits until the copy includes a revision, such as that of the caller's own write. If that
+// revision has not changed the table, this takes up to a quarter of a second.
 func (m *Mirror[T]) Await(ctx context.Context, rev Revision) error {
 	for {
 		m.mu.RLock()

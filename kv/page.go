@@ -15,23 +15,24 @@ import (
 	"slices"
 )
 
-// ErrInvalidCursor means that a cursor was changed, or comes from another table, index or direction.
-// It matches ErrInvalidArgument.
+// ErrInvalidCursor means that a cursor was changed, or comes from another table, index or
+// direction. It matches ErrInvalidArgument.
 var ErrInvalidCursor = fmt.Errorf("%w: the cursor is not valid for this listing", ErrInvalidArgument)
 
 const cursorKeyBytes = 32
 
-// Page returns the next size records that Find would yield. Pass an empty cursor for the first page,
-// and next for the following one. next is empty after the last page. Page accepts the options of Find,
-// except Limit.
+// Page returns the next size records that Find would yield. Pass an empty cursor for the first
+// page, and next for the following one. next is empty after the last page. Page accepts the options
+// of Find, except Limit.
 //
 // Each page is read at its own revision, so a cursor does not expire, and works on every member. A
 // record whose value stays the same is neither skipped nor repeated, whatever else changes.
 //
-// If index is "", Page lists the records by their keys, like Table.Page. That also describes undecodable records.
+// If index is "", Page lists the records by their keys, like Table.Page. That also describes
+// undecodable records.
 //
-// You can hand a cursor to a browser. It needs no escaping in a URL, and is encrypted, so it reveals
-// only the length of the last value and key. No cursor leads to a record outside r.
+// You can hand a cursor to a browser. It needs no escaping in a URL, and is encrypted, so it
+// reveals only the length of the last value and key. No cursor leads to a record outside r.
 func (t IndexedTable[T]) Page(ctx context.Context, index string, r Range, cursor string, size int, opts ...ScanOption) (entries []Entry[T], next string, err error) {
 	if index == "" {
 		return t.records().Page(ctx, r, cursor, size, opts...)
@@ -71,11 +72,13 @@ func (t IndexedTable[T]) Page(ctx context.Context, index string, r Range, cursor
 	return p.result(func(last string) []byte { return box.Seal(nil, nil, []byte(last), listing) })
 }
 
-// Page returns the next size entries that Scan would yield. Pass an empty cursor for the first page, and next for the
-// following one. next is empty after the last page. Page accepts the options of Scan, except Limit. Each page is read at its own
-// revision. A cursor needs no escaping in a URL, and never leads outside r. It is not encrypted, so it reveals the last key.
+// Page returns the next size entries that Scan would yield. Pass an empty cursor for the first
+// page, and next for the following one. next is empty after the last page. Page accepts the options
+// of Scan, except Limit. Each page is read at its own revision. A cursor needs no escaping in a
+// URL, and never leads outside r. It is not encrypted, so it reveals the last key.
 //
-// Entries that cannot be decoded are left out. The error then matches ErrUndecodable, and the other results are valid.
+// Entries that cannot be decoded are left out. The error then matches ErrUndecodable, and the other
+// results are valid.
 func (t Table[T]) Page(ctx context.Context, r Range, cursor string, size int, opts ...ScanOption) (entries []Entry[T], next string, err error) {
 	p, err := newPage[T](size, opts)
 	if err = cmp.Or(err, txError(r.Validate())); err != nil {

@@ -9,12 +9,13 @@ import (
 )
 
 const (
-	// A batch is far below the limits of a transaction, so that it delays other writers only briefly.
+	// A batch is far below the limits of a transaction, so that it delays other writers only
+	// briefly.
 	bulkBatchWrites = 1000
 	bulkBatchBytes  = 256 << 10
 	bulkInFlight    = 4
-	// bulkPatience limits the pauses of a batch that the store refuses with ErrOverloaded. The error can
-	// be permanent, for example if there are too many leases.
+	// bulkPatience limits the pauses of a batch that the store refuses with ErrOverloaded. The
+	// error can be permanent, for example if there are too many leases.
 	bulkPatience = 10 * time.Second
 )
 
@@ -48,8 +49,8 @@ type bulkBatch[W any] struct {
 	writes []*queued[W]
 	bytes  int
 	keys   map[string]bool // does not change once the batch is in flight
-	// earlier has the done channels of the batches that were in flight before this one, and after has
-	// those of them that share a key with it.
+	// earlier has the done channels of the batches that were in flight before this one, and after
+	// has those of them that share a key with it.
 	earlier, after []chan struct{}
 	done           chan struct{}
 	err            error
@@ -257,8 +258,8 @@ func (p *pipeline[W]) flush() error {
 	return p.err
 }
 
-// withOutcome returns the error of an inner call as an *Error with that outcome, and without the name
-// of that call.
+// withOutcome returns the error of an inner call as an *Error with that outcome, and without the
+// name of that call.
 func withOutcome(err error, outcome Outcome) error {
 	out := Error{Err: err}
 	if e, ok := err.(*Error); ok {

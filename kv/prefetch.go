@@ -9,8 +9,8 @@ import (
 	"slices"
 )
 
-// pinned is a Snapshot that reads any KV at one revision. Unlike a View, it has no time limit, and it
-// can fetch many keys in one round trip.
+// pinned is a Snapshot that reads any KV at one revision. Unlike a View, it has no time limit, and
+// it can fetch many keys in one round trip.
 type pinned struct {
 	s       KV
 	rev     Revision
@@ -21,7 +21,8 @@ type pinned struct {
 func (p *pinned) Revision() Revision { return p.rev }
 
 func (p *pinned) Get(ctx context.Context, key string) (Item, error) {
-	// GetMany reads the newest state. An item that has not changed since p.rev is also the item at p.rev.
+	// GetMany reads the newest state. An item that has not changed since p.rev is also the item at
+	// p.rev.
 	if item := p.fetched[key]; item.Key != "" && item.ModRevision <= p.rev {
 		item.Value = bytes.Clone(item.Value) // a record with several values in an index is read again
 		return item, nil
@@ -56,8 +57,8 @@ func (p *pinned) Scan(ctx context.Context, r Range, o ScanOptions) iter.Seq2[Ite
 	return p.s.Scan(ctx, r, scanOption(func(to *ScanOptions) { *to = o }))
 }
 
-// guessing is a Snapshot for updateMany. It answers Get from what it has fetched, which may be newer
-// than its revision. It notes any other key, and guesses that it does not exist.
+// guessing is a Snapshot for updateMany. It answers Get from what it has fetched, which may be
+// newer than its revision. It notes any other key, and guesses that it does not exist.
 type guessing struct {
 	pinned
 	missed []string
@@ -92,7 +93,8 @@ func (g *guessing) Get(_ context.Context, key string) (Item, error) {
 	return item, nil
 }
 
-// Scan reads the first key of a range only once. In a table without a list of indexes, the work for each record asks for it.
+// Scan reads the first key of a range only once. In a table without a list of indexes, the work for
+// each record asks for it.
 func (g *guessing) Scan(ctx context.Context, r Range, o ScanOptions) iter.Seq2[Item, error] {
 	if o != (ScanOptions{Limit: 1, KeysOnly: true}) {
 		return g.pinned.Scan(ctx, r, o)
@@ -157,11 +159,11 @@ func (g *guessing) resolve(ctx context.Context, read func() error) error {
 }
 
 // updateMany is Update for a function that handles n records, and that does not change the items it
-// reads. With a remote store, Update would take a round trip for each key. updateMany fetches the likely
-// keys together, and runs fn until it has all the keys that fn asks for.
+// reads. With a remote store, Update would take a round trip for each key. updateMany fetches the
+// likely keys together, and runs fn until it has all the keys that fn asks for.
 //
-// If n is above 1, updateMany does not retry after a conflict, but returns ErrConflict. Any error of fn
-// may then stem from inconsistent reads. In both cases, the caller should divide the records.
+// If n is above 1, updateMany does not retry after a conflict, but returns ErrConflict. Any error
+// of fn may then stem from inconsistent reads. In both cases, the caller should divide the records.
 func updateMany(ctx context.Context, s KV, n int, likely []string, fn func(*Tx) error) error {
 	if n == 1 {
 		_, err := s.Update(ctx, fn)

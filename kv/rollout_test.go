@@ -26,7 +26,8 @@ func dormant(x kv.Index[user]) kv.Index[user] {
 	return x
 }
 
-// checkIndex compares an index with the records, at one revision. It returns errors of the store, and reports wrong results.
+// checkIndex compares an index with the records, at one revision. It returns errors of the store,
+// and reports wrong results.
 func checkIndex(ctx context.Context, t *testing.T, table kv.IndexedTable[user], x kv.Index[user], reverse bool) error {
 	var rev kv.Revision
 	var want, got []string
@@ -62,7 +63,8 @@ func checkIndex(ctx context.Context, t *testing.T, table kv.IndexedTable[user], 
 	return err
 }
 
-// TestReleasesSideBySide rolls three replicas forward and back through releases with different indexes, while leaders crash.
+// TestReleasesSideBySide rolls three replicas forward and back through releases with different
+// indexes, while leaders crash.
 func TestReleasesSideBySide(t *testing.T) {
 	sweep.Heavy(t)
 	forSeeds(t, 40, releasesSideBySide)
@@ -168,7 +170,8 @@ func TestMarksAreCaughtUpWithoutBuild(t *testing.T) {
 	})
 }
 
-// TestUniqueIndexBesideBusyWriter lets a program that does not declare the index write before each step of Build.
+// TestUniqueIndexBesideBusyWriter lets a program that does not declare the index write before each
+// step of Build.
 func TestUniqueIndexBesideBusyWriter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, db := t.Context(), replkvtest.Open(t)
@@ -252,7 +255,8 @@ func TestFindDoesNotSeeItsLoop(t *testing.T) {
 	})
 }
 
-// TestAwkwardRecordsFromOtherRelease has a program without the index write what the index cannot take as it is.
+// TestAwkwardRecordsFromOtherRelease has a program without the index write what the index cannot
+// take as it is.
 func TestAwkwardRecordsFromOtherRelease(t *testing.T) {
 	onBoth(t, func(t *testing.T, s kv.KV) {
 		ctx := t.Context()

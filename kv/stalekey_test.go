@@ -12,8 +12,8 @@ import (
 	"github.com/replkv/replkv/replkvtest"
 )
 
-// replaceKey follows the manual, beside a release that keeps writing record 0 and does not declare the index.
-// The returned table has only the new key.
+// replaceKey follows the manual, beside a release that keeps writing record 0 and does not declare
+// the index. The returned table has only the new key.
 func replaceKey(t *testing.T, s kv.KV) kv.IndexedTable[user] {
 	table := func(s kv.KV, keys string, indexes ...kv.Index[user]) kv.IndexedTable[user] {
 		cipher, err := encrypt.New(keys)

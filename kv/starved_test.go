@@ -13,7 +13,8 @@ import (
 	"github.com/replkv/replkv/replkvtest"
 )
 
-// TestStarvedUpdateNamesItsConflicts lets the deadline fall into each step of an Update that always conflicts.
+// TestStarvedUpdateNamesItsConflicts lets the deadline fall into each step of an Update that always
+// conflicts.
 func TestStarvedUpdateNamesItsConflicts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := replkvtest.NewCluster(t, 3)

@@ -22,7 +22,8 @@ func (s scanAnnouncer) Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOpti
 	return s.KV.Scan(ctx, r, opts...)
 }
 
-// TestSweepNoticesARowThatItCannotJudge deletes the only unreadable record after the sweep has passed its obsolete row.
+// TestSweepNoticesARowThatItCannotJudge deletes the only unreadable record after the sweep has
+// passed its obsolete row.
 func TestSweepNoticesARowThatItCannotJudge(t *testing.T) {
 	onBoth(t, func(t *testing.T, s kv.KV) {
 		withNewKey := func() kv.IndexedTable[user] {

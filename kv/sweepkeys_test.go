@@ -9,7 +9,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// TestSweepWaitsForTheRightKey lets a process with a wrong key call Build while a record has an obsolete row.
+// TestSweepWaitsForTheRightKey lets a process with a wrong key call Build while a record has an
+// obsolete row.
 func TestSweepWaitsForTheRightKey(t *testing.T) {
 	type table = kv.IndexedTable[user]
 	for name, change := range map[string]func(t *testing.T, right, undeclared table){

@@ -20,7 +20,8 @@ func sweepAfter(t *testing.T, s kv.KV, write func()) {
 	must(t, users(writing, byAge).Build(t.Context()))
 }
 
-// TestSweepBesideABuildThatIgnoresMarks plays the Build of v0.1.0, which has seen the row of a marked record before the sweep.
+// TestSweepBesideABuildThatIgnoresMarks plays the Build of v0.1.0, which has seen the row of a
+// marked record before the sweep.
 func TestSweepBesideABuildThatIgnoresMarks(t *testing.T) {
 	onBoth(t, func(t *testing.T, s kv.KV) {
 		ctx := t.Context()
@@ -38,7 +39,8 @@ func TestSweepBesideABuildThatIgnoresMarks(t *testing.T) {
 	})
 }
 
-// TestSweepKeepsARecordThatOutlivesItsMark removes a record's TTL and leaves its mark, as v0.1.0 and a plain Table do.
+// TestSweepKeepsARecordThatOutlivesItsMark removes a record's TTL and leaves its mark, as v0.1.0
+// and a plain Table do.
 func TestSweepKeepsARecordThatOutlivesItsMark(t *testing.T) {
 	onBoth(t, func(t *testing.T, s kv.KV) {
 		sweepAfter(t, s, func() {

@@ -48,7 +48,8 @@ func TestTableInTransactionOfAnotherStore(t *testing.T) {
 	})
 }
 
-// TestTableInSubOfTransaction has one table serve several tenants, and a tenant's table in a transaction of the whole store.
+// TestTableInSubOfTransaction has one table serve several tenants, and a tenant's table in a
+// transaction of the whole store.
 func TestTableInSubOfTransaction(t *testing.T) {
 	onBoth(t, func(t *testing.T, s kv.KV) {
 		_, err := s.Update(t.Context(), func(tx *kv.Tx) error {

@@ -131,7 +131,8 @@ func TestPointerMarshalers(t *testing.T) {
 	refuses(t, pair[big.Int, login]{n, login{"ann", "secret"}})
 }
 
-// TestEncodingWithoutPointer lists values that read back from json.Marshal(value). They must keep that encoding.
+// TestEncodingWithoutPointer lists values that read back from json.Marshal(value). They must keep
+// that encoding.
 func TestEncodingWithoutPointer(t *testing.T) {
 	n := *big.NewInt(12)
 	stores(t, shown{1}, `{"N":1}`)
@@ -158,8 +159,8 @@ func TestEncodingWithoutPointer(t *testing.T) {
 	}
 }
 
-// TestMarshalerWithoutInverse checks that an unexported field does not make the codec call a marshaler that nothing
-// reads back.
+// TestMarshalerWithoutInverse checks that an unexported field does not make the codec call a
+// marshaler that nothing reads back.
 func TestMarshalerWithoutInverse(t *testing.T) {
 	if op, err := (kv.Table[renamed]{}).SetOp("k", renamed{"a", 3}); err != nil || string(op.Value) != `{"Name":"a"}` {
 		t.Errorf("it is stored as %s: %v", op.Value, err)

@@ -5,14 +5,17 @@ import (
 	"strings"
 )
 
-// This file keeps a transaction that one store has begun from taking the keys of another store for its own.
+// This file keeps a transaction that one store has begun from taking the keys of another store for
+// its own.
 
-// For returns a view of the transaction that has the keys of s. Use it if one Update needs a store and a Sub of it.
-// Table.In and the like call it by themselves. Calls of the view return ErrInvalidArgument for keys outside the store
-// that has begun the transaction, and if s belongs to another cluster.
+// For returns a view of the transaction that has the keys of s. Use it if one Update needs a store
+// and a Sub of it. Table.In and the like call it by themselves. Calls of the view return
+// ErrInvalidArgument for keys outside the store that has begun the transaction, and if s belongs to
+// another cluster.
 //
-// s is a *replkv.DB, a *client.Client, or a Sub of one. For any other KV, such as nil or a wrapper, the result is t.
-// So it is for the store that has begun the transaction, even if t comes from Tx.Sub.
+// s is a *replkv.DB, a *client.Client, or a Sub of one. For any other KV, such as nil or a wrapper,
+// the result is t. So it is for the store that has begun the transaction, even if t comes from
+// Tx.Sub.
 func (t *Tx) For(s KV) *Tx { return &Tx{*t.ReadTx.For(s)} }
 
 // For is like Tx.For.

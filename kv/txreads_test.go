@@ -64,7 +64,8 @@ func waysToRead(table numbers, tx *kv.Tx) (ways []numberReader) {
 	return ways
 }
 
-// serialStep repeats a step of an Update on a model, and returns an error if it has read something else.
+// serialStep repeats a step of an Update on a model, and returns an error if it has read something
+// else.
 type serialStep func(model map[string]int) error
 
 func randomKey(rng *rand.Rand) string { return strconv.Itoa(rng.IntN(8)) }

@@ -24,7 +24,8 @@ func (t *Tx) Scan(r Range, opts ...ScanOption) iter.Seq2[Item, error] {
 	return t.ReadTx.Scan(r, opts...)
 }
 
-// checkedScan calls scan unless the arguments are invalid. The range that scan gets includes the prefix.
+// checkedScan calls scan unless the arguments are invalid. The range that scan gets includes the
+// prefix.
 func (t *ReadTx) checkedScan(r Range, opts []ScanOption, scan func(Range, ScanOptions, func(Item, error) bool)) iter.Seq2[Item, error] {
 	o, invalid := txScanOptions(r, opts)
 	return func(yield func(Item, error) bool) {
@@ -127,8 +128,8 @@ func (t frozenTx) scan(r Range, o ScanOptions, yield func(Item, error) bool) {
 	progress.whole = true
 }
 
-// stored yields the snapshot's items in r. o.Limit is only how many it expects to be taken. A scan takes more if the
-// transaction has deleted some of them.
+// stored yields the snapshot's items in r. o.Limit is only how many it expects to be taken. A scan
+// takes more if the transaction has deleted some of them.
 func (t frozenTx) stored(r Range, o ScanOptions) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
 		for {

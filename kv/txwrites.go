@@ -47,8 +47,9 @@ func (s *writeSet) sorted() *writeTree {
 	return s.tree
 }
 
-// writeTree is an immutable treap: a binary search tree that random priorities keep balanced. A scan keeps the tree
-// with which it began, while the body of its loop writes. nil is the empty tree.
+// writeTree is an immutable treap: a binary search tree that random priorities keep balanced. A
+// scan keeps the tree with which it began, while the body of its loop writes. nil is the empty
+// tree.
 type writeTree struct {
 	key         string
 	write       txWrite
@@ -81,7 +82,8 @@ func (t *writeTree) with(key string, w txWrite) *writeTree {
 	return node
 }
 
-// first returns the node with the first key in r, or with the last if reverse is true. It returns nil if r has none.
+// first returns the node with the first key in r, or with the last if reverse is true. It returns
+// nil if r has none.
 func (t *writeTree) first(r Range, reverse bool) (found *writeTree) {
 	for t != nil {
 		right := t.key < r.from

@@ -21,7 +21,8 @@ func (s *scanCounter) Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOptio
 	return s.KV.Scan(ctx, r, opts...)
 }
 
-// TestBusyBatchWithoutAList counts round trips in a table that was a plain Table, where each write asks whether it is empty.
+// TestBusyBatchWithoutAList counts round trips in a table that was a plain Table, where each write
+// asks whether it is empty.
 func TestBusyBatchWithoutAList(t *testing.T) {
 	const records = 50
 	for name, run := range map[string]func(kv.IndexedTable[user], context.Context) error{
@@ -52,7 +53,8 @@ func TestBusyBatchWithoutAList(t *testing.T) {
 	}
 }
 
-// TestNoWriteWithoutAListOutlivesAReset lets a write see a table whose list ClearRange has deleted, and then empties the table.
+// TestNoWriteWithoutAListOutlivesAReset lets a write see a table whose list ClearRange has deleted,
+// and then empties the table.
 func TestNoWriteWithoutAListOutlivesAReset(t *testing.T) {
 	ann := user{Email: "ann@"}
 	for name, write := range map[string]func(*testing.T, kv.IndexedTable[user]){
@@ -97,7 +99,8 @@ func (s beforeCommits) Update(ctx context.Context, fn func(*kv.Tx) error) (kv.Re
 	})
 }
 
-// TestInsertWithoutAListBesideWriters writes all records, and deletes the first and the last, before the insert commits.
+// TestInsertWithoutAListBesideWriters writes all records, and deletes the first and the last,
+// before the insert commits.
 func TestInsertWithoutAListBesideWriters(t *testing.T) {
 	onBoth(t, func(t *testing.T, s kv.KV) {
 		plain := kv.Table[user]{Store: s, Prefix: "users/"}
@@ -119,7 +122,8 @@ func TestInsertWithoutAListBesideWriters(t *testing.T) {
 	})
 }
 
-// TestInsertsWithoutAListBesideShortLivedRecords replaces all records at one end of the table before each commit.
+// TestInsertsWithoutAListBesideShortLivedRecords replaces all records at one end of the table
+// before each commit.
 func TestInsertsWithoutAListBesideShortLivedRecords(t *testing.T) {
 	for _, end := range []string{"!", "~"} {
 		onBoth(t, func(t *testing.T, s kv.KV) {

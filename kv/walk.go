@@ -10,7 +10,8 @@ import (
 
 type itemWalk = walk.Walk[Item, Range, Revision]
 
-// newWalk returns a walk over the keys in r that have existed since the revision began. If began is 0, the first batch sets it.
+// newWalk returns a walk over the keys in r that have existed since the revision began. If began is
+// 0, the first batch sets it.
 func newWalk(ctx context.Context, s KV, r Range, began Revision, opts ...ScanOption) *itemWalk {
 	return &itemWalk{
 		Scan: func(r Range, atLeast Revision, at *Revision, limit int) iter.Seq2[Item, error] {
@@ -24,8 +25,9 @@ func newWalk(ctx context.Context, s KV, r Range, began Revision, opts ...ScanOpt
 	}
 }
 
-// freshRevision returns the current revision, even if s adds Local or MaxStaleness to its reads. It returns 0 if s allows
-// no Update, such as an application's read-only wrapper. The caller then has to trust the reads of s.
+// freshRevision returns the current revision, even if s adds Local or MaxStaleness to its reads. It
+// returns 0 if s allows no Update, such as an application's read-only wrapper. The caller then has
+// to trust the reads of s.
 func freshRevision(ctx context.Context, s KV) (Revision, error) {
 	rev, err := s.Update(ctx, func(*Tx) error { return nil })
 	if err == nil {
@@ -37,7 +39,8 @@ func freshRevision(ctx context.Context, s KV) (Revision, error) {
 	return 0, nil
 }
 
-// freshItem returns the item stored under key or the zero Item, even if s adds Local or MaxStaleness to Get.
+// freshItem returns the item stored under key or the zero Item, even if s adds Local or
+// MaxStaleness to Get.
 func freshItem(ctx context.Context, s KV, key string) (Item, error) {
 	items, err := s.GetMany(ctx, key)
 	return items[key], err
@@ -49,7 +52,8 @@ const batchKeys = 250
 // fromNow makes inBatches begin at the current revision.
 const fromNow Revision = 0
 
-// inBatches calls do for the keys in r that have existed since the revision began. It divides a batch that the store refuses.
+// inBatches calls do for the keys in r that have existed since the revision began. It divides a
+// batch that the store refuses.
 func inBatches(ctx context.Context, s KV, r Range, began Revision, do func(keys []string) error) error {
 	return eachBatch(ctx, s, r, began, func(items []Item) error { return walk.Divide(keysOf(items), blamesWrites, do) })
 }

@@ -85,7 +85,8 @@ func (s staleReads) View(ctx context.Context, fn func(*kv.ReadTx) error, opts ..
 	return s.Store.View(ctx, fn, append(slices.Clip(opts), s.option)...)
 }
 
-// TestNoCallMissesWhatAStaleMemberLacks writes on the leader, and at once makes each call through a follower that is behind.
+// TestNoCallMissesWhatAStaleMemberLacks writes on the leader, and at once makes each call through a
+// follower that is behind.
 func TestNoCallMissesWhatAStaleMemberLacks(t *testing.T) {
 	jobs := func(s kv.Store) queue.Queue[int] { return queue.Queue[int]{Store: s, Prefix: "jobs/"} }
 	calls := map[string]func(t *testing.T, leader, stale kv.Store){

@@ -10,7 +10,8 @@ import (
 	"github.com/replkv/replkv/queue"
 )
 
-// relaxedScans adds an option to each Scan, as an application does that prefers reads without the leader.
+// relaxedScans adds an option to each Scan, as an application does that prefers reads without the
+// leader.
 type relaxedScans struct {
 	kv.Store
 	option kv.ScanOption

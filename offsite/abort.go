@@ -8,15 +8,15 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// An upload in parts that has failed must be aborted, or its parts stay in the bucket. minio does that itself, but it
-// ignores the caller's context and retries for up to a minute. So deferredAborts answers minio's request without
-// sending it, and Put aborts the upload afterwards.
+// An upload in parts that has failed must be aborted, or its parts stay in the bucket. minio does
+// that itself, but it ignores the caller's context and retries for up to a minute. So
+// deferredAborts answers minio's request without sending it, and Put aborts the upload afterwards.
 
 const (
 	// abortTimeout limits an abort while the caller still waits.
 	abortTimeout = time.Minute
-	// abortGrace is how long an abort may go on after the caller's context is done. It is enough for a new connection
-	// and one request, and adds little to a deadline.
+	// abortGrace is how long an abort may go on after the caller's context is done. It is enough
+	// for a new connection and one request, and adds little to a deadline.
 	abortGrace = 500 * time.Millisecond
 )
 
@@ -42,7 +42,8 @@ func (d deferredAborts) RoundTrip(req *http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: http.StatusNoContent, Header: http.Header{}, Body: http.NoBody, Request: req}, nil
 }
 
-// abort asks the server to delete the parts of an upload. It returns no error, because the upload's own error matters more.
+// abort asks the server to delete the parts of an upload. It returns no error, because the upload's
+// own error matters more.
 func (b *s3Bucket) abort(caller context.Context, name, uploadID string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(caller), abortTimeout)
 	defer cancel()

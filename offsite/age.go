@@ -13,8 +13,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// Age is an archive.Cipher in the format of the age command. Members need only Recipients, and a restore
-// needs only Identities.
+// Age is an archive.Cipher in the format of the age command. Members need only Recipients, and a
+// restore needs only Identities.
 type Age struct {
 	Recipients []age.Recipient // public keys; each of their secret keys can decrypt
 	Identities []age.Identity  // secret keys
@@ -22,9 +22,9 @@ type Age struct {
 
 var _ archive.Cipher = Age{}
 
-// ParseAge reads public keys (age1...) and secret keys (AGE-SECRET-KEY-...). Each text may have several,
-// and comments that begin with #, like the files of age-keygen. A secret key does not add its public key.
-// Errors never contain a key.
+// ParseAge reads public keys (age1...) and secret keys (AGE-SECRET-KEY-...). Each text may have
+// several, and comments that begin with #, like the files of age-keygen. A secret key does not add
+// its public key. Errors never contain a key.
 func ParseAge(texts ...string) (Age, error) {
 	var a Age
 	n := 0
@@ -68,7 +68,8 @@ func (a Age) Decrypt(r io.Reader) (io.Reader, error) {
 	return age.Decrypt(r, a.Identities...)
 }
 
-// KeyID implements archive.Cipher. It cannot tell recipients of the same type apart unless they are a fmt.Stringer.
+// KeyID implements archive.Cipher. It cannot tell recipients of the same type apart unless they are
+// a fmt.Stringer.
 func (a Age) KeyID() string {
 	var ids []string
 	for _, r := range a.Recipients {

@@ -12,7 +12,8 @@ import (
 	"github.com/replkv/replkv/internal/testkit/cluster"
 )
 
-// TestCloseEndsConnections checks that no idle connection outlives the store, because each of them has two goroutines.
+// TestCloseEndsConnections checks that no idle connection outlives the store, because each of them
+// has two goroutines.
 func TestCloseEndsConnections(t *testing.T) {
 	var open, answered atomic.Int64
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }))

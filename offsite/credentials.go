@@ -43,7 +43,8 @@ func (o S3Options) credentials(transport http.RoundTripper) (credentials.Provide
 	return &credentials.Static{Value: keys}, nil
 }
 
-// expandHome replaces ~ or ~name at the beginning of a path, unless the file exists as written. No shell does so within a URL.
+// expandHome replaces ~ or ~name at the beginning of a path, unless the file exists as written. No
+// shell does so within a URL.
 func expandHome(path string) string {
 	rest, ok := strings.CutPrefix(filepath.ToSlash(path), "~")
 	if _, err := os.Stat(path); !ok || err == nil {
@@ -60,7 +61,8 @@ func expandHome(path string) string {
 	return path
 }
 
-// credentialsFile reads its file for every request, which costs little beside the request. So no change can be missed.
+// credentialsFile reads its file for every request, which costs little beside the request. So no
+// change can be missed.
 type credentialsFile string
 
 func (credentialsFile) IsExpired() bool { return true }
@@ -83,8 +85,9 @@ func (f credentialsFile) RetrieveWithCredContext(cc *credentials.CredContext) (c
 	return v, nil
 }
 
-// capitalKeys reads a profile whose keys have capital letters. The tools of AWS accept those, but minio does not. Lines before
-// any section belong to the default profile, as in a file of environment variables. ok is false for other files.
+// capitalKeys reads a profile whose keys have capital letters. The tools of AWS accept those, but
+// minio does not. Lines before any section belong to the default profile, as in a file of
+// environment variables. ok is false for other files.
 func capitalKeys(text, profile string) (v credentials.Value, ok bool) {
 	v.SignerType = credentials.SignatureV4
 	fields := map[string]*string{"aws_access_key_id": &v.AccessKeyID, "aws_secret_access_key": &v.SecretAccessKey, "aws_session_token": &v.SessionToken}

@@ -17,7 +17,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// TestLossOfAllDirectories kills three replicas under load, deletes their directories, and repeats their command lines.
+// TestLossOfAllDirectories kills three replicas under load, deletes their directories, and repeats
+// their command lines.
 func TestLossOfAllDirectories(t *testing.T) {
 	const maxLoss, patience = 5 * time.Second, 2 * time.Minute // the default of --archive-max-loss
 	s := newServer(t)

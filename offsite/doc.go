@@ -6,5 +6,6 @@
 //	...
 //	db, err := replkv.Open(replkv.Config{Dir: "data", Archive: archive.Config{Bucket: bucket, Cipher: cipher}})
 //
-// It is a separate module, so that other applications do not inherit its dependencies. docs/backup.md is the manual.
+// It is a separate module, so that other applications do not inherit its dependencies.
+// docs/backup.md is the manual.
 package offsite

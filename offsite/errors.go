@@ -21,7 +21,8 @@ func (b *s3Bucket) explain(err error) error {
 	return fmt.Errorf("bucket %s: %s: %w", b.bucket, resp.Code, err)
 }
 
-// wrongRegion returns true if a request was sent to, or signed for, another region than the bucket's.
+// wrongRegion returns true if a request was sent to, or signed for, another region than the
+// bucket's.
 func wrongRegion(resp minio.ErrorResponse) bool {
 	switch resp.Code {
 	case "PermanentRedirect", "IllegalLocationConstraintException", minio.InvalidRegion:

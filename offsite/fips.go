@@ -10,7 +10,8 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
-// checksum is the MD5 of S3's header Content-MD5. It only detects accidental damage, so it is exempt from fips140=only.
+// checksum is the MD5 of S3's header Content-MD5. It only detects accidental damage, so it is
+// exempt from fips140=only.
 type checksum struct{ hash.Hash }
 
 func newChecksum() md5simd.Hasher { return checksum{md5.New()} }
@@ -27,7 +28,8 @@ func (c checksum) Sum(b []byte) (sum []byte) {
 
 func (checksum) Close() {}
 
-// leastFIPSSecretBytes follows from the 112 bits that FIPS 140 demands of an HMAC key. A signature's key has a prefix.
+// leastFIPSSecretBytes follows from the 112 bits that FIPS 140 demands of an HMAC key. A
+// signature's key has a prefix.
 const leastFIPSSecretBytes = 112/8 - len("AWS4")
 
 // fipsSecrets returns an error for a secret that would make crypto/hmac panic with fips140=only.

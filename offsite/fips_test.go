@@ -13,7 +13,8 @@ import (
 	"testing"
 )
 
-// inFIPSMode returns true in a process with fips140=only. Otherwise it runs the test in such a process.
+// inFIPSMode returns true in a process with fips140=only. Otherwise it runs the test in such a
+// process.
 func inFIPSMode(t *testing.T) bool {
 	if fips140.Enforced() {
 		return true

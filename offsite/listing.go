@@ -10,8 +10,8 @@ import (
 	"net/http"
 )
 
-// strictListings refuses answers to listings that are something else, such as the page of a proxy. minio takes any XML
-// for an empty listing.
+// strictListings refuses answers to listings that are something else, such as the page of a proxy.
+// minio takes any XML for an empty listing.
 type strictListings struct{ http.RoundTripper }
 
 func (s strictListings) RoundTrip(req *http.Request) (*http.Response, error) {

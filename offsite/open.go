@@ -11,7 +11,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// Open returns the bucket at a location, without contacting it. The location is a directory, or a URL such as
+// Open returns the bucket at a location, without contacting it. The location is a directory, or a
+// URL such as
 //
 //	s3://bucket/prefix?endpoint=https://s3.example.com&region=eu-west-1&instance-role=true
 //

@@ -12,27 +12,30 @@ import (
 )
 
 const (
-	// renewalPatience is how long a call waits for the agent although it has valid credentials. It exceeds the second
-	// after which minio falls back to IMDSv1, and stays well below the time after which the store cancels a stalled call.
+	// renewalPatience is how long a call waits for the agent although it has valid credentials. It
+	// exceeds the second after which minio falls back to IMDSv1, and stays well below the time
+	// after which the store cancels a stalled call.
 	renewalPatience = 2 * time.Second
 	// renewalPause is the longest time between two attempts to renew valid credentials.
 	renewalPause = time.Minute
-	// assumedLife applies to credentials that seem to be expired when they arrive. The local clock may be ahead, or the
-	// agent may have named no expiry, so the server must judge them.
+	// assumedLife applies to credentials that seem to be expired when they arrive. The local clock
+	// may be ahead, or the agent may have named no expiry, so the server must judge them.
 	assumedLife = 10 * time.Second
-	// slowAgentAfter is how long calls may wait for the agent in vain before a request outlives its call. Otherwise
-	// an agent that is slower than every call's timeout would never get to answer.
+	// slowAgentAfter is how long calls may wait for the agent in vain before a request outlives its
+	// call. Otherwise an agent that is slower than every call's timeout would never get to answer.
 	slowAgentAfter = 5 * time.Second
 	// agentTimeout limits a request to the agent.
 	agentTimeout = time.Minute
 )
 
-// role provides the credentials of the machine, the container or the pod. The agent is the service that issues them.
+// role provides the credentials of the machine, the container or the pod. The agent is the service
+// that issues them.
 //
-// minio asks a provider while it holds a mutex, and without the caller's deadline. So role only hands minio the
-// credentials that it already has, and the bucket's calls fetch them with refresh beforehand. A renewal in the
-// background would delay no call, but a store cannot end it if the application has wrapped the bucket. So a request
-// to the agent ends with its call, unless the agent has proved to be slow.
+// minio asks a provider while it holds a mutex, and without the caller's deadline. So role only
+// hands minio the credentials that it already has, and the bucket's calls fetch them with refresh
+// beforehand. A renewal in the background would delay no call, but a store cannot end it if the
+// application has wrapped the bucket. So a request to the agent ends with its call, unless the
+// agent has proved to be slow.
 type role struct {
 	agent    *http.Client
 	fetching chan struct{} // has an element during a request to the agent; only its sender replaces current
@@ -97,7 +100,8 @@ func (r *role) refresh(ctx context.Context) error {
 	return nil
 }
 
-// renewEarly tries briefly to replace credentials that are still valid, unless another call is already doing so.
+// renewEarly tries briefly to replace credentials that are still valid, unless another call is
+// already doing so.
 func (r *role) renewEarly(ctx context.Context) {
 	select {
 	case r.fetching <- struct{}{}:
@@ -134,7 +138,8 @@ func (r *role) await(ctx context.Context) error {
 	return r.ask(ctx, agentTimeout)
 }
 
-// ask waits for a new request until ctx is done. The request lasts at most limit. ask takes over the caller's element of r.fetching.
+// ask waits for a new request until ctx is done. The request lasts at most limit. ask takes over
+// the caller's element of r.fetching.
 func (r *role) ask(ctx context.Context, limit time.Duration) error {
 	began := time.Now()
 	request := r.startFetch(ctx, limit)
@@ -164,7 +169,8 @@ func (r *role) startFetch(ctx context.Context, limit time.Duration) *agentReques
 	return request
 }
 
-// stopDetached ends the request that has outlived its call, if there is one. It does nothing if r is nil.
+// stopDetached ends the request that has outlived its call, if there is one. It does nothing if r
+// is nil.
 func (r *role) stopDetached() {
 	if r == nil {
 		return
@@ -193,7 +199,8 @@ func (r *role) fetch(ctx context.Context) error {
 	return nil
 }
 
-// renewingTransport keeps a role's credentials fresh during a call with many requests, such as a large upload.
+// renewingTransport keeps a role's credentials fresh during a call with many requests, such as a
+// large upload.
 type renewingTransport struct {
 	http.RoundTripper
 	role *role

@@ -26,8 +26,9 @@ const (
 
 // pod is a mock of a role's agent, and of a server that refuses expired credentials.
 //
-// Nothing can reach a metadata service. The variables select minio's branch for a container's agent, which has no
-// fallback. Also, minio sends all requests for credentials through the bucket's transport, which opens no socket.
+// Nothing can reach a metadata service. The variables select minio's branch for a container's
+// agent, which has no fallback. Also, minio sends all requests for credentials through the bucket's
+// transport, which opens no socket.
 type pod struct {
 	archive.Bucket
 	agent   atomic.Pointer[transportFunc]
@@ -68,7 +69,8 @@ func (p *pod) RoundTrip(req *http.Request) (*http.Response, error) {
 	return nil, fmt.Errorf("%s is not a mock of this test", req.URL.Host)
 }
 
-// grant answers with new credentials. Their token is the time at which the server begins to refuse them.
+// grant answers with new credentials. Their token is the time at which the server begins to refuse
+// them.
 func grant(req *http.Request) (*http.Response, error) {
 	return grantUntil(req, time.Now().Add(roleLife))
 }
@@ -99,8 +101,9 @@ var brokenAgents = map[string]transportFunc{
 	"empty": func(req *http.Request) (*http.Response, error) { return answer(req, http.StatusOK, "{}") },
 }
 
-// TestDeadlinesWithSilentAgent gives short deadlines to calls that begin while a patient call waits for the agent.
-// It runs in real time, because virtual time stands still while a goroutine waits for minio's mutex.
+// TestDeadlinesWithSilentAgent gives short deadlines to calls that begin while a patient call waits
+// for the agent. It runs in real time, because virtual time stands still while a goroutine waits
+// for minio's mutex.
 func TestDeadlinesWithSilentAgent(t *testing.T) {
 	for _, region := range []string{"r", ""} {
 		asked := make(chan struct{})
@@ -191,7 +194,8 @@ func TestSlowAgent(t *testing.T) {
 	})
 }
 
-// TestSlowAgentRenewsEarly has a server whose clock is two minutes ahead, so a renewal at the expiry would come too late.
+// TestSlowAgentRenewsEarly has a server whose clock is two minutes ahead, so a renewal at the
+// expiry would come too late.
 func TestSlowAgentRenewsEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPod(t, "r", func(req *http.Request) (*http.Response, error) {
@@ -207,7 +211,8 @@ func TestSlowAgentRenewsEarly(t *testing.T) {
 	})
 }
 
-// TestAgentSlowerThanEveryCall checks that retries succeed in the end, although no single call waits long enough.
+// TestAgentSlowerThanEveryCall checks that retries succeed in the end, although no single call
+// waits long enough.
 func TestAgentSlowerThanEveryCall(t *testing.T) {
 	for _, timeout := range []time.Duration{time.Second, 10 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
@@ -263,7 +268,8 @@ func TestUploadOutlastsCredentials(t *testing.T) {
 	}
 }
 
-// TestCredentialsThatSeemExpired covers an agent that gives no expiry, and a clock that is ahead of the server's.
+// TestCredentialsThatSeemExpired covers an agent that gives no expiry, and a clock that is ahead of
+// the server's.
 func TestCredentialsThatSeemExpired(t *testing.T) {
 	for _, claimed := range []time.Time{{}, time.Now().Add(-time.Minute)} {
 		p := newPod(t, "r", func(req *http.Request) (*http.Response, error) { return grantUntil(req, claimed) })

@@ -25,19 +25,20 @@ import (
 type S3Options struct {
 	Bucket string // must exist
 	Prefix string // such as "prod"
-	// Endpoint is the server's URL. The default is $AWS_ENDPOINT_URL_S3, $AWS_ENDPOINT_URL, or Amazon's
-	// dual-stack endpoint, which serves IPv4 and IPv6.
+	// Endpoint is the server's URL. The default is $AWS_ENDPOINT_URL_S3, $AWS_ENDPOINT_URL, or
+	// Amazon's dual-stack endpoint, which serves IPv4 and IPv6.
 	Endpoint string
 	// Region defaults to $AWS_REGION or $AWS_DEFAULT_REGION. Without one, the server is asked.
 	Region string
 	// The credentials default to $AWS_ACCESS_KEY_ID, $AWS_SECRET_ACCESS_KEY and $AWS_SESSION_TOKEN.
 	AccessKeyID, SecretAccessKey, SessionToken string
-	// CredentialsFile takes them from a file in the format of ~/.aws/credentials instead. A change of the file
-	// applies to the next request. ~ stands for the home directory, and the keys may be in capitals.
+	// CredentialsFile takes them from a file in the format of ~/.aws/credentials instead. A change
+	// of the file applies to the next request. ~ stands for the home directory, and the keys may be
+	// in capitals.
 	CredentialsFile string
-	// InstanceRole takes the credentials from the role of the machine, the container or the pod instead.
-	// They are renewed before they expire, and stay in use while a renewal fails. Without InstanceRole, no
-	// metadata service is ever contacted.
+	// InstanceRole takes the credentials from the role of the machine, the container or the pod
+	// instead. They are renewed before they expire, and stay in use while a renewal fails. Without
+	// InstanceRole, no metadata service is ever contacted.
 	InstanceRole bool
 	// Transport, if set, sends the requests, for example with other certificate authorities.
 	Transport http.RoundTripper
@@ -92,13 +93,15 @@ func (o S3Options) connect() (*s3Bucket, error) {
 		Secure:    endpoint.Scheme == "https",
 		Transport: deferredAborts{strictListings{transport}},
 		Region:    cmp.Or(o.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
-		// The store retries as well, and reports the error meanwhile. A few attempts here save the parts of a long upload.
+		// The store retries as well, and reports the error meanwhile. A few attempts here save the
+		// parts of a long upload.
 		MaxRetries: 4,
 	})
 	if err != nil {
 		return nil, err
 	}
-	// minio would turn Amazon's plain names into dual-stack ones, which the private DNS of a VPC endpoint may not cover.
+	// minio would turn Amazon's plain names into dual-stack ones, which the private DNS of a VPC
+	// endpoint may not cover.
 	b.client.SetS3EnableDualstack(explicit == "" || strings.Contains(endpoint.Host, "dualstack."))
 	return b, nil
 }
@@ -112,8 +115,8 @@ type s3Bucket struct {
 	ownTransport *http.Transport // nil with S3Options.Transport, whose connections belong to the application
 }
 
-// CloseIdleConnections ends the goroutines of unused connections, and a request for credentials whose call has ended.
-// A store calls it when it closes. The bucket stays usable.
+// CloseIdleConnections ends the goroutines of unused connections, and a request for credentials
+// whose call has ended. A store calls it when it closes. The bucket stays usable.
 func (b *s3Bucket) CloseIdleConnections() {
 	b.role.stopDetached()
 	if b.ownTransport != nil {

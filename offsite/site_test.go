@@ -85,7 +85,8 @@ func (m *model) count() int {
 	return len(m.writes)
 }
 
-// finish gives the revisions that no other write has got to the revokes, and returns the last revision.
+// finish gives the revisions that no other write has got to the revokes, and returns the last
+// revision.
 func (m *model) finish() replkv.Revision {
 	final := replkv.Revision(1 + len(m.writes) + len(m.revokes))
 	for rev := replkv.Revision(2); rev <= final && len(m.revokes) > 0; rev++ {

@@ -14,7 +14,8 @@ import (
 	"github.com/replkv/replkv/archive"
 )
 
-// S3 accepts 10,000 parts of at least 5 MiB. One part is in memory, and one request is enough for a chunk.
+// S3 accepts 10,000 parts of at least 5 MiB. One part is in memory, and one request is enough for a
+// chunk.
 const (
 	leastPartBytes = 6 << 20
 	plannedParts   = 9000 // leaves room for an estimate that is too low
@@ -32,8 +33,9 @@ func (b *s3Bucket) Put(ctx context.Context, name string, r io.Reader, size int64
 	}
 	opts := minio.PutObjectOptions{
 		PartSize: uint64(max(leastPartBytes, size/plannedParts)),
-		// With a checksum, a server refuses bytes that have changed on the way. Buckets with Object Lock demand one.
-		// minio sends a large object to Google in one request, and cannot know its checksum beforehand. The store reads it back.
+		// With a checksum, a server refuses bytes that have changed on the way. Buckets with Object
+		// Lock demand one. minio sends a large object to Google in one request, and cannot know its
+		// checksum beforehand. The store reads it back.
 		SendContentMd5:       length >= 0 || !s3utils.IsGoogleEndpoint(*b.client.EndpointURL()),
 		DisableContentSha256: true,
 		Progress:             progress{content},
@@ -46,7 +48,8 @@ func (b *s3Bucket) Put(ctx context.Context, name string, r io.Reader, size int64
 	return b.explain(err)
 }
 
-// bufferIfSmall returns the content of r, and its length if it fits in one part. Otherwise the length is -1.
+// bufferIfSmall returns the content of r, and its length if it fits in one part. Otherwise the
+// length is -1.
 func bufferIfSmall(r io.Reader, estimate int64) (body io.Reader, length int64, err error) {
 	if estimate >= leastPartBytes {
 		return strictReader{r}, -1, nil
@@ -62,13 +65,15 @@ func bufferIfSmall(r io.Reader, estimate int64) (body io.Reader, length int64, e
 	return strictReader{io.MultiReader(head, r)}, -1, nil
 }
 
-// borrowedReader guards the reader of a Put, because net/http may still read a request's body after the request has ended.
+// borrowedReader guards the reader of a Put, because net/http may still read a request's body after
+// the request has ended.
 type borrowedReader struct {
 	ctx context.Context
 
 	mu sync.Mutex // is held during each call of r, so that release waits for that call
 	r  io.Reader  // nil after release
-	// failed is the first error of r. io.ReadFull drops an error that comes with the last byte of a part.
+	// failed is the first error of r. io.ReadFull drops an error that comes with the last byte of a
+	// part.
 	failed error
 }
 

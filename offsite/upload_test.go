@@ -15,7 +15,8 @@ import (
 	"github.com/replkv/replkv/archive"
 )
 
-// TestStalledUpload stalls each step of an upload in parts. Put must keep its deadline, and still try to abort.
+// TestStalledUpload stalls each step of an upload in parts. Put must keep its deadline, and still
+// try to abort.
 func TestStalledUpload(t *testing.T) {
 	refuse := func(req *http.Request) (*http.Response, error) {
 		return answer(req, http.StatusServiceUnavailable, "")
@@ -46,7 +47,8 @@ func TestStalledUpload(t *testing.T) {
 	}
 }
 
-// TestSlowAbort checks that an abort has time while the caller still waits. Otherwise the parts would stay in the bucket.
+// TestSlowAbort checks that an abort has time while the caller still waits. Otherwise the parts
+// would stay in the bucket.
 func TestSlowAbort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var aborted bool
@@ -65,7 +67,8 @@ func TestSlowAbort(t *testing.T) {
 	})
 }
 
-// TestReaderIsReleased covers a transport that reads the body after RoundTrip has returned, as net/http may.
+// TestReaderIsReleased covers a transport that reads the body after RoundTrip has returned, as
+// net/http may.
 func TestReaderIsReleased(t *testing.T) {
 	for _, endpoint := range []string{"http://s3.test", "https://storage.googleapis.com"} {
 		for _, size := range []int{1, largeBytes} {

@@ -5,10 +5,12 @@ import (
 	"time"
 )
 
-// This file finds the job that kills its process. Nobody can tell it from its neighbours, so each of them runs alone.
+// This file finds the job that kills its process. Nobody can tell it from its neighbours, so each
+// of them runs alone.
 
-// afterDeath judges an attempt whose worker has died. A single death is usually not the fault of any job, so a job
-// runs alone only after two in a row, or for its last attempt. Only a death without neighbours makes a dead letter.
+// afterDeath judges an attempt whose worker has died. A single death is usually not the fault of
+// any job, so a job runs alone only after two in a row, or for its last attempt. Only a death
+// without neighbours makes a dead letter.
 func afterDeath(h history, maxAttempts int) (alone, dead bool) {
 	if h.Alone && h.Attempts >= maxAttempts {
 		return false, true
@@ -17,14 +19,15 @@ func afterDeath(h history, maxAttempts int) (alone, dead bool) {
 	return h.Alone || again || h.Attempts >= maxAttempts-1, false
 }
 
-// patience is how long a busy worker takes no jobs, in order to run one alone. It grows until it exceeds the time that jobs take.
+// patience is how long a busy worker takes no jobs, in order to run one alone. It grows until it
+// exceeds the time that jobs take.
 func patience(waits int) time.Duration { return 30 * time.Second << min(max(waits, 0), 12) }
 
 // claimAlone starts a job once no other one is running.
 //
-// A busy worker first sets the job aside by delaying it, so that the other workers need not run dry as well. It does not
-// claim it yet: the job would get the blame if a neighbour killed the process. If the neighbours take too long, the
-// worker goes on, and the job becomes due again by itself.
+// A busy worker first sets the job aside by delaying it, so that the other workers need not run dry
+// as well. It does not claim it yet: the job would get the blame if a neighbour killed the process.
+// If the neighbours take too long, the worker goes on, and the job becomes due again by itself.
 func (w *worker[T]) claimAlone(p position) error {
 	age, busy := w.busyFor()
 	if !busy {

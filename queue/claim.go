@@ -17,7 +17,8 @@ const (
 	maxSpread = 512 // see choose
 )
 
-// dispatch waits until there are jobs, and tries to start some. It returns an error only if the worker is stopping.
+// dispatch waits until there are jobs, and tries to start some. It returns an error only if the
+// worker is stopping.
 func (w *worker[T]) dispatch() error {
 	n := min(w.free(), w.batch)
 	var jobs []position
@@ -44,7 +45,8 @@ func (w *worker[T]) dispatch() error {
 
 // due returns up to n jobs that are ready, or whose delay is in over, oldest first.
 func (w *worker[T]) due(ctx context.Context, over kv.Range, n int, rev *kv.Revision) ([]position, error) {
-	// A stale read saves a round trip, and does no harm: claims have conditions, and the watch begins at rev.
+	// A stale read saves a round trip, and does no harm: claims have conditions, and the watch
+	// begins at rev.
 	ready, err := w.list(ctx, kv.Prefix(readyKeys), kv.Limit(n), kv.AtLeast(w.seen), kv.ReadAt(rev))
 	if err != nil {
 		return nil, err
@@ -58,8 +60,8 @@ func (w *worker[T]) due(ctx context.Context, over kv.Range, n int, rev *kv.Revis
 	return due[:min(n, len(due))], nil
 }
 
-// choose picks n jobs at random, and keeps their order. A worker looks at spread more jobs than it needs.
-// spread grows while other workers take the same jobs, and is 0 for a worker that is alone.
+// choose picks n jobs at random, and keeps their order. A worker looks at spread more jobs than it
+// needs. spread grows while other workers take the same jobs, and is 0 for a worker that is alone.
 func choose(due []position, n int) (out []position) {
 	for i, p := range due {
 		if rand.IntN(len(due)-i) < n-len(out) {
@@ -117,8 +119,8 @@ func (w *worker[T]) claim(jobs []position) error {
 	return nil
 }
 
-// claimFailed starts the jobs that a failed claim may have given to this worker. No other worker would take
-// them while this one is alive.
+// claimFailed starts the jobs that a failed claim may have given to this worker. No other worker
+// would take them while this one is alive.
 func (w *worker[T]) claimFailed(n int, err error) error {
 	if n > 1 && errors.Is(err, kv.ErrTooLarge) {
 		w.batch = n / 2
@@ -151,7 +153,8 @@ func (w *worker[T]) unfenced() kv.Compare {
 	return kv.Compare{Range: kv.Key(workerKeys + w.name), Target: kv.TargetVersion, Is: kv.Equal, Number: w.version}
 }
 
-// fence creates the worker's key, or raises its version. After that, no earlier claim can take effect.
+// fence creates the worker's key, or raises its version. After that, no earlier claim can take
+// effect.
 func (w *worker[T]) fence(ctx context.Context) error {
 	set := kv.SetOp(workerKeys+w.name, nil)
 	set.Lease = w.lease

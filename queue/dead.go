@@ -16,8 +16,8 @@ type DeadLetter[T any] struct {
 	Err       error  // set if Value could not be decoded
 }
 
-// DeadLetters yields the dead letters at one revision, in no particular order. The loop may call Retry
-// and Discard. If an error occurs, it is yielded in the last pair.
+// DeadLetters yields the dead letters at one revision, in no particular order. The loop may call
+// Retry and Discard. If an error occurs, it is yielded in the last pair.
 func (q Queue[T]) DeadLetters(ctx context.Context) iter.Seq2[DeadLetter[T], error] {
 	return func(yield func(DeadLetter[T], error) bool) {
 		for j, err := range q.Jobs(ctx, Dead) {
@@ -28,8 +28,8 @@ func (q Queue[T]) DeadLetters(ctx context.Context) iter.Seq2[DeadLetter[T], erro
 	}
 }
 
-// Retry puts a dead letter back into the queue, with all its attempts. It returns kv.ErrNotFound if no
-// dead letter has this ID.
+// Retry puts a dead letter back into the queue, with all its attempts. It returns kv.ErrNotFound if
+// no dead letter has this ID.
 func (q Queue[T]) Retry(ctx context.Context, id string) error {
 	return q.removeDead(ctx, id, kv.SetOp(waitingKey(id, 0), nil))
 }

@@ -8,12 +8,13 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// Every adds a job in each period, until ctx is done. Call it in all processes with the same name: only one of them adds the
-// job of a period. Periods begin at multiples of their length, so those of an hour or a day begin on the hour, or at midnight UTC.
-// The current period gets its job at once if it has none yet. Earlier periods in which no process ran get none.
+// Every adds a job in each period, until ctx is done. Call it in all processes with the same name:
+// only one of them adds the job of a period. Periods begin at multiples of their length, so those
+// of an hour or a day begin on the hour, or at midnight UTC. The current period gets its job at
+// once if it has none yet. Earlier periods in which no process ran get none.
 //
-// Every keeps trying while the cluster is unavailable, and returns like Work. The error is never nil.
-// It is short for Repeat with an Interval.
+// Every keeps trying while the cluster is unavailable, and returns like Work. The error is never
+// nil. It is short for Repeat with an Interval.
 func (q Queue[T]) Every(ctx context.Context, name string, period time.Duration, value T) error {
 	return q.Repeat(ctx, name, Interval(period), value)
 }
@@ -21,7 +22,8 @@ func (q Queue[T]) Every(ctx context.Context, name string, period time.Duration, 
 // RepeatOption is an option for Repeat.
 type RepeatOption func(*repetition)
 
-// SkipUnfinished gives a period no job if the latest job with this name still waits or runs. A dead letter counts as finished.
+// SkipUnfinished gives a period no job if the latest job with this name still waits or runs. A dead
+// letter counts as finished.
 func SkipUnfinished() RepeatOption { return func(r *repetition) { r.skip = true } }
 
 type repetition struct {
@@ -30,12 +32,14 @@ type repetition struct {
 	skip     bool
 }
 
-// Repeat is like Every, for any Schedule. It computes each period from the one before, which is in the store, so all
-// processes agree. Of the periods that began while no process ran, only the latest gets a job. A new name gets its first job
-// when the next period begins, or at once with an Interval.
+// Repeat is like Every, for any Schedule. It computes each period from the one before, which is in
+// the store, so all processes agree. Of the periods that began while no process ran, only the
+// latest gets a job. A new name gets its first job when the next period begins, or at once with an
+// Interval.
 //
-// Repeat cannot tell that a name's schedule has changed, and goes on from the last period of the old one. If a nightly job
-// has run at 01:00, and you move it to 02:00 at 04:00, it runs again at once. To avoid that, give the new schedule a new name.
+// Repeat cannot tell that a name's schedule has changed, and goes on from the last period of the
+// old one. If a nightly job has run at 01:00, and you move it to 02:00 at 04:00, it runs again at
+// once. To avoid that, give the new schedule a new name.
 //
 // Repeat returns kv.ErrInvalidArgument when the schedule has no further period.
 func (q Queue[T]) Repeat(ctx context.Context, name string, s Schedule, value T, opts ...RepeatOption) error {
@@ -91,7 +95,8 @@ func (r repetition) validate() error {
 	return nil
 }
 
-// advance records the current period and adds its job, unless that or a later one is recorded. It returns when the next one begins.
+// advance records the current period and adds its job, unless that or a later one is recorded. It
+// returns when the next one begins.
 func (q Queue[T]) advance(tx *kv.Tx, r repetition, now time.Time, value T) (next time.Time, err error) {
 	own := tx.For(q.Store).Sub(q.Prefix)
 	item, err := own.Get(everyKeys + r.name)

@@ -86,7 +86,8 @@ func ExampleQueue_Every() {
 	// Output: yesterday's sales <nil>
 }
 
-// daily is a Schedule for a full hour in a location. A cron library's schedule fits in the same way.
+// daily is a Schedule for a full hour in a location. A cron library's schedule fits in the same
+// way.
 type daily struct {
 	hour int
 	in   *time.Location

@@ -12,10 +12,11 @@ import (
 
 // This file finds a job by its ID. Workers of all releases move jobs without leaving a trace, so a
 // lookup tries the likely places, and searches the waiting jobs only if the job is in none of them.
-// The ID and the hint merely suggest keys, so a wrong one costs time, and never gives a wrong answer.
+// The ID and the hint merely suggest keys, so a wrong one costs time, and never gives a wrong
+// answer.
 
-// Job returns the state of a job, and describes it. It returns kv.ErrNotFound if no job has this ID.
-// That is so once the job has finished, or has been canceled or discarded.
+// Job returns the state of a job, and describes it. It returns kv.ErrNotFound if no job has this
+// ID. That is so once the job has finished, or has been canceled or discarded.
 //
 // Job usually reads a few keys, however many jobs wait. For a running job, it reads a key for each
 // job that runs. It searches the waiting jobs for a job that:
@@ -119,13 +120,14 @@ type lookup struct {
 
 	rev    kv.Revision
 	hinted bool
-	// refused is set if the caller may not read some place. One that only adds and cancels jobs needs
-	// no rights beyond the values and the waiting jobs.
+	// refused is set if the caller may not read some place. One that only adds and cancels jobs
+	// needs no rights beyond the values and the waiting jobs.
 	refused error
 }
 
 func (l *lookup) run(ctx context.Context) (kv.Item, error) {
-	// Unlike a Get, a Txn is fresh even through a wrapper of the store that adds Local or MaxStaleness.
+	// Unlike a Get, a Txn is fresh even through a wrapper of the store that adds Local or
+	// MaxStaleness.
 	txn := kv.Txn{If: []kv.Compare{kv.Exists(valueKeys + l.id)}}
 	first := firstKey(l.id)
 	if first != "" {
@@ -185,7 +187,8 @@ func (l *lookup) search(ctx context.Context, prefix string) (kv.Item, error) {
 }
 
 // hintGrace is how long a hint outlives the time when its job is due, because a backlog may keep
-// the job waiting. Workers do not know of hints, so only its TTL removes the hint of a job that runs.
+// the job waiting. Workers do not know of hints, so only its TTL removes the hint of a job that
+// runs.
 const hintGrace = time.Hour
 
 // hintTTLs returns the TTLs to try for the hint of a job with this delay. A member may refuse one

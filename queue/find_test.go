@@ -23,7 +23,8 @@ import (
 	"github.com/replkv/replkv/replkvtest"
 )
 
-// watched counts the rows that scans yield. It refuses the calls for which its functions return an error.
+// watched counts the rows that scans yield. It refuses the calls for which its functions return an
+// error.
 type watched struct {
 	concurrency.Store
 	rows  atomic.Int64
@@ -249,7 +250,8 @@ func TestHintsEnd(t *testing.T) {
 	})
 }
 
-// A program that only adds and cancels jobs may have rights to nothing else, and a full store refuses hints.
+// A program that only adds and cancels jobs may have rights to nothing else, and a full store
+// refuses hints.
 func TestChangesNeedNoHint(t *testing.T) {
 	denied := func(key string) error {
 		if strings.HasPrefix(key, "q/values/") || strings.HasPrefix(key, "q/waiting/") {

@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// An ID has 26 digits and capital letters. The command and the status page recognize queues by that.
+// An ID has 26 digits and capital letters. The command and the status page recognize queues by
+// that.
 
 // The ID of a job from Enqueue says where the job waits first, so that no further key is needed to
 // find it. Its numbers are in base 36:
@@ -107,8 +108,9 @@ func withRandomEnd(id []byte) string {
 	return string(append(id, rand.Text()[:idLength-len(id)]...))
 }
 
-// periodMark begins the ID of a periodic job, and no other: it is neither hexadecimal nor base32. The period follows, as
-// nanoseconds in base 36. The ID is the only place for it that workers of all releases keep, and delete with the job.
+// periodMark begins the ID of a periodic job, and no other: it is neither hexadecimal nor base32.
+// The period follows, as nanoseconds in base 36. The ID is the only place for it that workers of
+// all releases keep, and delete with the job.
 const periodMark, periodDigits = "Z0", 13
 
 func periodicID(period time.Time) string {

@@ -12,17 +12,20 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file lets idle workers take turns. Each follows the waiting jobs with one watch. Two try to claim a job at once,
-// four more after a step, then eight, and so on. Most see the job go before their turn, and make no call.
-// A line of idle workers in the store would spare the steps past busy ones. But it would cost writes for each job, and a
-// dead worker at its head would hold up the queue.
+// This file lets idle workers take turns. Each follows the waiting jobs with one watch. Two try to
+// claim a job at once, four more after a step, then eight, and so on. Most see the job go before
+// their turn, and make no call. A line of idle workers in the store would spare the steps past busy
+// ones. But it would cost writes for each job, and a dead worker at its head would hold up the
+// queue.
 
 const (
 	// A step is twice the time of a claim, within these limits.
 	minStep, maxStep = 10 * time.Millisecond, 250 * time.Millisecond
-	// maxIdle limits how long a process sleeps without looking at its clock, which may be set forward.
+	// maxIdle limits how long a process sleeps without looking at its clock, which may be set
+	// forward.
 	maxIdle = time.Minute
-	// An idle worker reads at least minOutlook delayed jobs ahead, and keeps at most maxOutlook jobs in mind.
+	// An idle worker reads at least minOutlook delayed jobs ahead, and keeps at most maxOutlook
+	// jobs in mind.
 	minOutlook, maxOutlook = 16, 1024
 )
 
@@ -43,7 +46,8 @@ func seatOf(name string, workers map[string]bool) *seat {
 	return s
 }
 
-// steps returns how long the worker leaves a job to others. The order differs from job to job, which spreads the load.
+// steps returns how long the worker leaves a job to others. The order differs from job to job,
+// which spreads the load.
 func (s seat) steps(id string) int {
 	rank := (uint(s.index) + uint(crc32.ChecksumIEEE([]byte(id))>>1)) % uint(s.of)
 	return bits.Len(rank+2) - 2
@@ -54,7 +58,8 @@ type outlook struct {
 	seat seat
 	step time.Duration
 	jobs map[string]prospect // by key
-	// horizon is zero if jobs is complete. Otherwise it lacks jobs that are due at this time or later.
+	// horizon is zero if jobs is complete. Otherwise it lacks jobs that are due at this time or
+	// later.
 	horizon time.Time
 }
 
@@ -73,8 +78,8 @@ func (o *outlook) add(p position, now time.Time) {
 	o.jobs[p.key] = prospect{p, from.Add(time.Duration(o.seat.steps(p.id)) * o.step)}
 }
 
-// next returns the jobs whose turn has come, oldest first. If there are none, it returns how long to wait. That is 0
-// if the worker must read the queue again.
+// next returns the jobs whose turn has come, oldest first. If there are none, it returns how long
+// to wait. That is 0 if the worker must read the queue again.
 func (o *outlook) next(now time.Time) (due []position, wait time.Duration) {
 	wait = maxIdle
 	if !o.horizon.IsZero() {
@@ -93,8 +98,8 @@ func (o *outlook) next(now time.Time) (due []position, wait time.Duration) {
 	return due, max(wait, 0)
 }
 
-// idle waits until it is this worker's turn for some jobs, and returns them. At rev, all waiting jobs were in pending.
-// It returns none if the worker must read the queue again.
+// idle waits until it is this worker's turn for some jobs, and returns them. At rev, all waiting
+// jobs were in pending. It returns none if the worker must read the queue again.
 func (w *worker[T]) idle(ctx context.Context, pending kv.Range, rev kv.Revision) ([]position, error) {
 	o, err := w.lookAhead(ctx, pending, rev)
 	if err != nil {
@@ -104,7 +109,8 @@ func (w *worker[T]) idle(ctx context.Context, pending kv.Range, rev kv.Revision)
 	defer stop()
 	for began := time.Now(); ; {
 		due, wait := o.next(time.Now())
-		// In case a watch has fallen silent, the workers read the queue again: about one of them in each maxIdle.
+		// In case a watch has fallen silent, the workers read the queue again: about one of them in
+		// each maxIdle.
 		if wait = min(wait, maxIdle*time.Duration(w.seat.Load().of)-time.Since(began)); wait <= 0 {
 			return due, nil
 		}
@@ -121,7 +127,8 @@ func (w *worker[T]) idle(ctx context.Context, pending kv.Range, rev kv.Revision)
 	}
 }
 
-// lookAhead reads the next delayed jobs. All workers read again at the horizon, so the more there are, the further they look.
+// lookAhead reads the next delayed jobs. All workers read again at the horizon, so the more there
+// are, the further they look.
 func (w *worker[T]) lookAhead(ctx context.Context, pending kv.Range, rev kv.Revision) (*outlook, error) {
 	o := &outlook{seat: *w.seat.Load(), step: min(max(2*w.claimTime, minStep), maxStep), jobs: map[string]prospect{}}
 	limit := min(minOutlook+2*o.seat.of, maxOutlook/2)

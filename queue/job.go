@@ -12,10 +12,11 @@ import (
 )
 
 var (
-	// ErrPermanent makes a job a dead letter without further attempts, if its error wraps ErrPermanent.
+	// ErrPermanent makes a job a dead letter without further attempts, if its error wraps
+	// ErrPermanent.
 	ErrPermanent = errors.New("permanent failure")
-	// ErrLost means that an attempt no longer has its job. Either the job is already finished, or the
-	// worker has lost its lease, and another attempt takes over.
+	// ErrLost means that an attempt no longer has its job. Either the job is already finished, or
+	// the worker has lost its lease, and another attempt takes over.
 	ErrLost = errors.New("this attempt no longer has the job")
 )
 
@@ -25,7 +26,8 @@ type Job[T any] struct {
 	Value     T
 	Attempt   int    // 1 for the first attempt
 	LastError string // why the previous attempt failed
-	// Period is when the period began for which Every or Repeat has added the job, in UTC. It is zero for other jobs.
+	// Period is when the period began for which Every or Repeat has added the job, in UTC. It is
+	// zero for other jobs.
 	Period time.Time
 
 	store     kv.KV
@@ -34,9 +36,9 @@ type Job[T any] struct {
 	finishing *atomic.Bool // set by Finish, whether or not its transaction commits
 }
 
-// Finish removes the job from the queue when tx commits. tx must belong to an Update of a store that
-// contains the queue. Finish returns ErrLost if the attempt no longer has the job. Return that error from the Update's
-// function: its other writes then take effect exactly once for each job.
+// Finish removes the job from the queue when tx commits. tx must belong to an Update of a store
+// that contains the queue. Finish returns ErrLost if the attempt no longer has the job. Return that
+// error from the Update's function: its other writes then take effect exactly once for each job.
 //
 // Once the transaction has committed, it does not matter what the job's function returns.
 func (j *Job[T]) Finish(tx *kv.Tx) error {

@@ -19,7 +19,8 @@ func isLasting(err error) bool {
 	return slices.ContainsFunc(lasting, func(e error) bool { return errors.Is(err, e) }) || isRefusal(err)
 }
 
-// isRefusal reports whether err's chain says that a server, an interceptor or a proxy does not accept this client.
+// isRefusal reports whether err's chain says that a server, an interceptor or a proxy does not
+// accept this client.
 func isRefusal(err error) bool {
 	if e, ok := err.(interface{ Permanent() bool }); ok && e.Permanent() {
 		return true
@@ -37,7 +38,8 @@ func isRefusal(err error) bool {
 	return false
 }
 
-// grpcCode returns err.GRPCStatus().Code().String(), or "". It uses reflection, because this package must not import gRPC.
+// grpcCode returns err.GRPCStatus().Code().String(), or "". It uses reflection, because this
+// package must not import gRPC.
 func grpcCode(err error) string {
 	if err == nil {
 		return ""

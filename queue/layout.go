@@ -10,9 +10,9 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// These are the keys below a queue's Prefix. Invariant: each job has a value, and exactly one key that
-// is ready, delayed, running or dead. That key holds its history, and moves in a single transaction. So
-// a worker never has to read past jobs that are running or finished.
+// These are the keys below a queue's Prefix. Invariant: each job has a value, and exactly one key
+// that is ready, delayed, running or dead. That key holds its history, and moves in a single
+// transaction. So a worker never has to read past jobs that are running or finished.
 const (
 	valueKeys   = "values/"                // + ID
 	waitingKeys = "waiting/"               // begins the next two, so that one watch covers both
@@ -53,19 +53,20 @@ func delays() (over, pending kv.Range) {
 	return all.Before(now), all.After(now)
 }
 
-// history is the value of a job's moving key, in JSON. It is empty for a new job. A worker of an older release
-// drops the fields that it does not know when it moves the job.
+// history is the value of a job's moving key, in JSON. It is empty for a new job. A worker of an
+// older release drops the fields that it does not know when it moves the job.
 type history struct {
 	Attempts int    `json:"attempts"`        // includes the one that is running
 	Error    string `json:"error,omitempty"` // of the latest attempt that failed
 	// Claimed is true if a worker without a lease has delayed the job in order to run it.
 	Claimed bool `json:"claimed,omitempty"`
-	// Alone is true if the job is suspected of killing its worker. While it waits, it must run without neighbours.
-	// While it runs, it has none.
+	// Alone is true if the job is suspected of killing its worker. While it waits, it must run
+	// without neighbours. While it runs, it has none.
 	Alone bool `json:"alone,omitempty"`
 	// Waits is how often a busy worker has set the job aside in order to run it alone.
 	Waits int `json:"waits,omitempty"`
-	// WrongKeys is how often the job's function has lacked an encryption key since the last attempt that counted.
+	// WrongKeys is how often the job's function has lacked an encryption key since the last attempt
+	// that counted.
 	WrongKeys int `json:"wrongKeys,omitempty"`
 }
 
@@ -104,8 +105,8 @@ func (q Queue[T]) parse(item kv.Item) (p position, err error) {
 	return p, nil
 }
 
-// leave returns a transaction that replaces p's key with whatever op does, unless the job has moved. It
-// is safe to repeat.
+// leave returns a transaction that replaces p's key with whatever op does, unless the job has
+// moved. It is safe to repeat.
 func (p position) leave(op kv.Op) kv.Txn {
 	return kv.Txn{If: []kv.Compare{kv.RevisionIs(p.key, p.rev)}, Then: []kv.Op{kv.DeleteOp(kv.Key(p.key)), op}}
 }

@@ -41,8 +41,8 @@ type Info[T any] struct {
 	Err       error     // set if Value could not be decoded
 }
 
-// Jobs yields the jobs in a state, at one revision. Delayed ones are in the order in which they become due. The loop may
-// change the queue. If an error occurs, it is yielded in the last pair.
+// Jobs yields the jobs in a state, at one revision. Delayed ones are in the order in which they
+// become due. The loop may change the queue. If an error occurs, it is yielded in the last pair.
 func (q Queue[T]) Jobs(ctx context.Context, s State) iter.Seq2[Info[T], error] {
 	return func(yield func(Info[T], error) bool) {
 		ranges, err := q.ranges(s)
@@ -76,8 +76,8 @@ func (q Queue[T]) Jobs(ctx context.Context, s State) iter.Seq2[Info[T], error] {
 	}
 }
 
-// A remote client reads the values of firstRows jobs together, and then of four times as many, up to
-// maxRows. So a loop that ends early has read little more than it took.
+// A remote client reads the values of firstRows jobs together, and then of four times as many, up
+// to maxRows. So a loop that ends early has read little more than it took.
 const (
 	firstRows = 16
 	maxRows   = 256

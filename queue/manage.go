@@ -87,8 +87,8 @@ func (q Queue[T]) commitFirst(ctx context.Context, choices ...kv.Txn) (res kv.Tx
 	return res, err
 }
 
-// Purge deletes the jobs that are in a state when it begins, and returns how many. It does so in several steps, and leaves jobs
-// alone that move meanwhile. The state must not be Running.
+// Purge deletes the jobs that are in a state when it begins, and returns how many. It does so in
+// several steps, and leaves jobs alone that move meanwhile. The state must not be Running.
 func (q Queue[T]) Purge(ctx context.Context, s State) (purged int64, err error) {
 	if s == Running {
 		return 0, invalid("jobs that are running cannot be purged")

@@ -58,7 +58,8 @@ func (l *link) Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) iter
 	return l.Store.Scan(ctx, r, opts...)
 }
 
-// throughOutage starts a worker on each store, with three jobs that have one attempt each. Each must succeed exactly once.
+// throughOutage starts a worker on each store, with three jobs that have one attempt each. Each
+// must succeed exactly once.
 func throughOutage(t *testing.T, q jobs, stores []concurrency.Store, slow time.Duration, outage func()) {
 	q.MaxAttempts = 1
 	var succeeded atomic.Int32
@@ -187,7 +188,8 @@ func TestOnlyTheKillerBecomesDead(t *testing.T) {
 	}
 }
 
-// TestSuspectAmongBusyWorkers shows that a job that must run alone and the other jobs do not starve each other.
+// TestSuspectAmongBusyWorkers shows that a job that must run alone and the other jobs do not starve
+// each other.
 func TestSuspectAmongBusyWorkers(t *testing.T) {
 	for takes, runs := range map[time.Duration]bool{10 * time.Second: true, 100 * time.Second: true, time.Hour: false} {
 		synctest.Test(t, func(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 
 // This file records how an attempt has ended.
 
-// RetryAfter returns an error that wraps err. If a job returns it, the pause before the next attempt is d instead of
-// Queue.Backoff. The attempt counts as it would for err.
+// RetryAfter returns an error that wraps err. If a job returns it, the pause before the next
+// attempt is d instead of Queue.Backoff. The attempt counts as it would for err.
 func RetryAfter(d time.Duration, err error) error { return &retryAfter{d, cmp.Or(err, errAgain)} }
 
 var errAgain = errors.New("the job wants to run again")
@@ -27,11 +27,12 @@ type retryAfter struct {
 
 func (e *retryAfter) Unwrap() error { return e.error }
 
-// Postpone returns an error with which a job puts itself off: it runs again after d, but no sooner than after 100 ms.
-// The attempt does not count and is no Failure, so a job can do this any number of times.
+// Postpone returns an error with which a job puts itself off: it runs again after d, but no sooner
+// than after 100 ms. The attempt does not count and is no Failure, so a job can do this any number
+// of times.
 //
-// Use it for a job that only a newer release of your program knows. The value must still decode, so keep the part that
-// varies in a json.RawMessage.
+// Use it for a job that only a newer release of your program knows. The value must still decode, so
+// keep the part that varies in a json.RawMessage.
 func Postpone(d time.Duration) error { return postponed(max(d, retryPause)) }
 
 type postponed time.Duration
@@ -61,7 +62,8 @@ type setback struct {
 	reported bool // to OnFailure
 }
 
-// A job keeps maxErrorBytes of an error's text. If the store refuses that, shortErrorBytes fit into what the quota lets pass.
+// A job keeps maxErrorBytes of an error's text. If the store refuses that, shortErrorBytes fit into
+// what the quota lets pass.
 const maxErrorBytes, shortErrorBytes = 2048, 32
 
 // setback judges the error of an attempt. It calls the program's code, so it needs a guard.
@@ -101,7 +103,8 @@ func (q Queue[T]) setback(p position, err error, interrupted bool) setback {
 
 const maxWrongKeyPause = 10 * time.Minute
 
-// afterWrongKey returns the setback for a function that has lacked a key. Each run may have had effects, so the pauses grow.
+// afterWrongKey returns the setback for a function that has lacked a key. Each run may have had
+// effects, so the pauses grow.
 func afterWrongKey(h history, err error) setback {
 	reason := err.Error()
 	h.Error = reason[:min(len(reason), maxErrorBytes)]
@@ -137,7 +140,8 @@ func (w *worker[T]) move(ctx context.Context, p position, key string, h history)
 	return res, err
 }
 
-// fail makes one try at recording that an attempt has ended with an error. That has no effect if the job has moved.
+// fail makes one try at recording that an attempt has ended with an error. That has no effect if
+// the job has moved.
 func (w *worker[T]) fail(ctx context.Context, p position, cause error, interrupted bool) error {
 	var s setback
 	if broken := guard(func() error { s = w.q.setback(p, cause, interrupted); return nil }); broken != nil {

@@ -179,7 +179,8 @@ func (s overloadedGrants) Grant(ctx context.Context, ttl time.Duration, opts ...
 	return s.Store.Grant(ctx, ttl, opts...)
 }
 
-// TestWorkAtLimitOfLeases checks that a worker goes without a lease only while the store keeps refusing one.
+// TestWorkAtLimitOfLeases checks that a worker goes without a lease only while the store keeps
+// refusing one.
 func TestWorkAtLimitOfLeases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var refusals atomic.Int64

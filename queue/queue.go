@@ -1,4 +1,5 @@
-// Package queue is a job queue in a store. It works with the embedded store and with package client.
+// Package queue is a job queue in a store. It works with the embedded store and with package
+// client.
 //
 //	mails := queue.Queue[Mail]{Store: db, Prefix: "mails/"}
 //	id, err := mails.Enqueue(ctx, Mail{To: "ann@example.com"})
@@ -11,9 +12,9 @@
 // again after a pause. After its last attempt it becomes a dead letter, which stays until you call
 // Retry or Discard.
 //
-// A job can therefore run more than once, even at the same time if a worker has stalled. Writes in the
-// transaction that calls Job.Finish take effect exactly once. For effects outside the store, pass
-// Job.ID along, so that the receiver can recognize duplicates.
+// A job can therefore run more than once, even at the same time if a worker has stalled. Writes in
+// the transaction that calls Job.Finish take effect exactly once. For effects outside the store,
+// pass Job.ID along, so that the receiver can recognize duplicates.
 //
 // Jobs begin roughly in the order in which they became due. Delays and pauses use the clocks of the
 // processes that enqueue and work, so they are off by the difference between these clocks. A job
@@ -38,24 +39,28 @@ type Queue[T any] struct {
 	Prefix string            // begins all keys of the queue; must not be empty, and nothing else may use it
 	Codec  kv.Codec          // defaults to JSON
 
-	// MaxAttempts is how often a job runs before it becomes a dead letter. An attempt counts even if its
-	// worker dies, so that a job cannot crash workers forever. But a death makes a job a dead letter only if the job
-	// ran alone in its call of Work, for which it may get one more attempt. The default is 10.
+	// MaxAttempts is how often a job runs before it becomes a dead letter. An attempt counts even
+	// if its worker dies, so that a job cannot crash workers forever. But a death makes a job a
+	// dead letter only if the job ran alone in its call of Work, for which it may get one more
+	// attempt. The default is 10.
 	//
-	// A job runs alone after its process has died twice in a row, or when a crash leaves it with only its last attempt. It
-	// waits until a call of Work has no other jobs, which can take about twice as long as the longest of them. If every worker
-	// has a job that never ends, the waiting job never runs.
+	// A job runs alone after its process has died twice in a row, or when a crash leaves it with
+	// only its last attempt. It waits until a call of Work has no other jobs, which can take about
+	// twice as long as the longest of them. If every worker has a job that never ends, the waiting
+	// job never runs.
 	MaxAttempts int
-	// Backoff returns the pause after a failed attempt, the first of which is 1. By default, the pause
-	// begins at about a second, and doubles up to about an hour. It must be safe for concurrent use.
+	// Backoff returns the pause after a failed attempt, the first of which is 1. By default, the
+	// pause begins at about a second, and doubles up to about an hour. It must be safe for
+	// concurrent use.
 	Backoff func(attempt int) time.Duration
-	// LeaseTTL is how long the jobs of a worker that has died stay claimed. It does not limit how long a
-	// job may run. The default is concurrency.DefaultTTL.
+	// LeaseTTL is how long the jobs of a worker that has died stay claimed. It does not limit how
+	// long a job may run. The default is concurrency.DefaultTTL.
 	LeaseTTL time.Duration
-	// Drain is how long running jobs may go on after the context of Work is done. Their own contexts end then.
+	// Drain is how long running jobs may go on after the context of Work is done. Their own
+	// contexts end then.
 	Drain time.Duration
-	// OnFailure, if set, is called after each attempt that has failed, by the worker that has recorded that. It is for
-	// logs and metrics, and must be safe for concurrent use.
+	// OnFailure, if set, is called after each attempt that has failed, by the worker that has
+	// recorded that. It is for logs and metrics, and must be safe for concurrent use.
 	OnFailure func(Failure)
 }
 
@@ -87,9 +92,9 @@ func optionsOf(opts []Option) (o options) {
 // Delay makes a job wait for d before it runs. The time is rounded up to a whole millisecond.
 func Delay(d time.Duration) Option { return func(o *options) { o.delay = d } }
 
-// Dedup adds the job only if no job with the same key was added during the last window, whether or not
-// that job has finished. Otherwise Enqueue returns the ID of that job. The window is that of the earlier
-// job, and has the limits and the cost of kv.TTL.
+// Dedup adds the job only if no job with the same key was added during the last window, whether or
+// not that job has finished. Otherwise Enqueue returns the ID of that job. The window is that of
+// the earlier job, and has the limits and the cost of kv.TTL.
 func Dedup(key string, window time.Duration) Option {
 	return func(o *options) {
 		o.dedup = true
@@ -98,8 +103,8 @@ func Dedup(key string, window time.Duration) Option {
 	}
 }
 
-// Enqueue adds a job and returns its ID. If the outcome of a failed call is unknown, calling it again
-// may add the job twice, unless you use Dedup.
+// Enqueue adds a job and returns its ID. If the outcome of a failed call is unknown, calling it
+// again may add the job twice, unless you use Dedup.
 func (q Queue[T]) Enqueue(ctx context.Context, value T, opts ...Option) (id string, err error) {
 	if o := optionsOf(opts); o.dedup {
 		_, err = q.Store.Update(ctx, func(tx *kv.Tx) error {
@@ -132,8 +137,8 @@ func (q Queue[T]) addUnread(ctx context.Context, id string, value T) error {
 	return err
 }
 
-// EnqueueIn adds a job when tx commits. tx must belong to an Update of a store that contains the queue; see kv.Tx.For. Each run of the
-// Update's function gets another ID.
+// EnqueueIn adds a job when tx commits. tx must belong to an Update of a store that contains the
+// queue; see kv.Tx.For. Each run of the Update's function gets another ID.
 func (q Queue[T]) EnqueueIn(tx *kv.Tx, value T, opts ...Option) (id string, err error) {
 	return q.add(tx, newID(optionsOf(opts).delay), value, opts...)
 }

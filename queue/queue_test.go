@@ -330,8 +330,9 @@ type intercepted struct {
 
 func (s intercepted) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) { return s.txn(ctx, t) }
 
-// TestLostAnswers makes the outcome of a worker's transaction unknown, each in turn. The transaction is
-// applied either immediately, or just before a later one. Each job must still run exactly once.
+// TestLostAnswers makes the outcome of a worker's transaction unknown, each in turn. The
+// transaction is applied either immediately, or just before a later one. Each job must still run
+// exactly once.
 func TestLostAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := replkvtest.Open(t)

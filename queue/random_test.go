@@ -18,8 +18,9 @@ import (
 	"github.com/replkv/replkv/replkvtest"
 )
 
-// TestNoJobIsLost kills workers and leaders while jobs are added, fail and finish. Each job writes its
-// result in the transaction that finishes it, so each result must have been written exactly once.
+// TestNoJobIsLost kills workers and leaders while jobs are added, fail and finish. Each job writes
+// its result in the transaction that finishes it, so each result must have been written exactly
+// once.
 func TestNoJobIsLost(t *testing.T) {
 	sweep.Heavy(t)
 	for i := range sweep.Size(1, 30) {

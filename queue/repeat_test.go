@@ -29,7 +29,8 @@ func repeatFor(t *testing.T, q jobs, d time.Duration, s queue.Schedule, opts ...
 	wg.Wait()
 }
 
-// TestDaylightSaving runs around 03:00 on the days of both changes, and on the days next to them. The store is stopped in between.
+// TestDaylightSaving runs around 03:00 on the days of both changes, and on the days next to them.
+// The store is stopped in between.
 func TestDaylightSaving(t *testing.T) {
 	berlin, err := time.LoadLocation("Europe/Berlin")
 	must(t, err)

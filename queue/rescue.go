@@ -14,8 +14,9 @@ var (
 	errStuck  = errors.New("the worker's lease was revoked, and the job did not stop")
 )
 
-// rescue ends the attempts of workers whose leases have ended, and then waits until another lease ends.
-// All workers do this, so that it does not depend on any one of them. It ends no attempt before truce.
+// rescue ends the attempts of workers whose leases have ended, and then waits until another lease
+// ends. All workers do this, so that it does not depend on any one of them. It ends no attempt
+// before truce.
 func (w *worker[T]) rescue(ctx context.Context, truce time.Time) error {
 	var rev kv.Revision
 	running, err := w.list(ctx, kv.Prefix(runningKeys), kv.ReadAt(&rev))
@@ -48,7 +49,8 @@ func (w *worker[T]) rescue(ctx context.Context, truce time.Time) error {
 	return w.awaitDeparture(ctx, alive, rev)
 }
 
-// awaitDeparture waits until a worker's key is deleted after rev. Meanwhile it makes room for workers that arrive.
+// awaitDeparture waits until a worker's key is deleted after rev. Meanwhile it makes room for
+// workers that arrive.
 func (w *worker[T]) awaitDeparture(ctx context.Context, alive map[string]bool, rev kv.Revision) error {
 	for change, err := range w.keys.Watch(ctx, kv.Prefix(workerKeys), kv.AfterRevision(rev)) {
 		if err != nil {

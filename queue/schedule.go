@@ -2,16 +2,17 @@ package queue
 
 import "time"
 
-// Schedule says when the periods of Repeat begin. The schedules of most cron libraries implement it.
-// Give a changed schedule a new name, or it may add a job at once: see [Queue.Repeat].
+// Schedule says when the periods of Repeat begin. The schedules of most cron libraries implement
+// it. Give a changed schedule a new name, or it may add a job at once: see [Queue.Repeat].
 type Schedule interface {
-	// Next returns the first beginning after t, or the zero time if there is none. t is in UTC, so a schedule for a local
-	// time must know its location. Next is called by the goroutine of Repeat, any number of times, and must give
-	// the same answers in all processes.
+	// Next returns the first beginning after t, or the zero time if there is none. t is in UTC, so
+	// a schedule for a local time must know its location. Next is called by the goroutine of
+	// Repeat, any number of times, and must give the same answers in all processes.
 	Next(t time.Time) time.Time
 }
 
-// Interval is the Schedule of Every. Periods begin at multiples of their length, which must be at least a second.
+// Interval is the Schedule of Every. Periods begin at multiples of their length, which must be at
+// least a second.
 type Interval time.Duration
 
 // Next implements Schedule.
@@ -19,11 +20,12 @@ func (d Interval) Next(t time.Time) time.Time {
 	return t.Truncate(time.Duration(d)).Add(time.Duration(d))
 }
 
-// clockTolerance is by how much the clocks of processes may differ. A record from further ahead does not count, or one
-// wrong clock could stop a periodic job for years.
+// clockTolerance is by how much the clocks of processes may differ. A record from further ahead
+// does not count, or one wrong clock could stop a periodic job for years.
 const clockTolerance = time.Hour
 
-// origin returns the time from which a schedule goes on. recorded is zero if the store has no period.
+// origin returns the time from which a schedule goes on. recorded is zero if the store has no
+// period.
 func origin(s Schedule, recorded, now time.Time) time.Time {
 	ahead := recorded.Add(-clockTolerance)
 	if !recorded.IsZero() && !(ahead.After(now) && ahead.After(s.Next(now))) {
@@ -38,8 +40,9 @@ func origin(s Schedule, recorded, now time.Time) time.Time {
 // maxMissed is how many missed periods currentPeriod visits before it leaps.
 const maxMissed = 10_000
 
-// currentPeriod returns the latest period that has begun after last, or the zero time. It also returns the schedule's
-// next answer, which is not after now if the schedule has ended or does not advance.
+// currentPeriod returns the latest period that has begun after last, or the zero time. It also
+// returns the schedule's next answer, which is not after now if the schedule has ended or does not
+// advance.
 func currentPeriod(s Schedule, last, now time.Time) (begin, next time.Time) {
 	for from, missed := last, 1; ; missed++ {
 		if next = s.Next(from).UTC(); next.After(now) || !next.After(from) {
@@ -52,8 +55,9 @@ func currentPeriod(s Schedule, last, now time.Time) (begin, next time.Time) {
 	}
 }
 
-// leap returns a time from which few periods are left until now, but at least one. It looks back from now, further each
-// time, because a schedule may have long gaps. It returns from if it finds no later time.
+// leap returns a time from which few periods are left until now, but at least one. It looks back
+// from now, further each time, because a schedule may have long gaps. It returns from if it finds
+// no later time.
 func leap(s Schedule, from, now time.Time, back time.Duration) time.Time {
 	for ; back > 0 && now.Add(-back).After(from); back *= 2 {
 		near := now.Add(-back)

@@ -51,7 +51,8 @@ func (c *crew[T]) release(p position) {
 	}
 }
 
-// whyLost returns why an attempt without a lease has failed, or nil if this crew is going to store its result.
+// whyLost returns why an attempt without a lease has failed, or nil if this crew is going to store
+// its result.
 func (c *crew[T]) whyLost(p position) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -88,7 +89,8 @@ func (c *crew[T]) busyFor() (age time.Duration, busy bool) {
 	return age, len(c.running) > 0
 }
 
-// awaitRoom waits until at least n jobs may begin, and returns how many. It returns 0 if ctx ends first.
+// awaitRoom waits until at least n jobs may begin, and returns how many. It returns 0 if ctx ends
+// first.
 func (c *crew[T]) awaitRoom(ctx context.Context, n int) int {
 	for ctx.Err() == nil {
 		if room := c.room(); room >= n {
@@ -102,5 +104,6 @@ func (c *crew[T]) awaitRoom(ctx context.Context, n int) int {
 	return 0
 }
 
-// free waits until the worker has room for jobs, and returns how many. It returns 0 if the worker is stopping.
+// free waits until the worker has room for jobs, and returns how many. It returns 0 if the worker
+// is stopping.
 func (w *worker[T]) free() int { return w.awaitRoom(w.intake, 1) }

@@ -12,8 +12,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// Work calls do for each job, on up to n goroutines at a time. Any number of processes can work on the
-// same queue. Within a process, one call with a large n is more efficient than several calls.
+// Work calls do for each job, on up to n goroutines at a time. Any number of processes can work on
+// the same queue. Within a process, one call with a large n is more efficient than several calls.
 //
 // If do returns nil, the job is finished. If it returns an error or panics, the attempt has failed,
 // and Work goes on. A value that cannot be decoded fails in the same way.
@@ -112,7 +112,8 @@ type crew[T any] struct {
 	running map[attemptID]*slot
 }
 
-// worker takes jobs under one lease, or without any while the quota or the limit of leases refuses that.
+// worker takes jobs under one lease, or without any while the quota or the limit of leases refuses
+// that.
 type worker[T any] struct {
 	*crew[T]
 	lease kv.LeaseID
@@ -138,10 +139,11 @@ type worker[T any] struct {
 const (
 	graceTime  = 3 * time.Second
 	retryPause = 100 * time.Millisecond
-	// A worker without a lease claims a job by delaying it by leaselessClaim. After leaselessShift, it asks for a lease again.
+	// A worker without a lease claims a job by delaying it by leaselessClaim. After leaselessShift,
+	// it asks for a lease again.
 	leaselessClaim, leaselessShift = 10 * time.Minute, 5 * time.Second
-	// A burst of writes causes the same error as the limit of leases. A worker goes without a lease only if the error
-	// outlasts maxOverloads retries, because its jobs may then run twice.
+	// A burst of writes causes the same error as the limit of leases. A worker goes without a lease
+	// only if the error outlasts maxOverloads retries, because its jobs may then run twice.
 	maxOverloads = 20
 )
 
@@ -186,8 +188,9 @@ func (c *crew[T]) shift() {
 	}
 }
 
-// holdLease stops the worker when its session ends. The lease may outlast that, because it does not run down while
-// the cluster has no leader. So holdLease renews it until ctx is done, and jobs that are slow to stop stay claimed.
+// holdLease stops the worker when its session ends. The lease may outlast that, because it does not
+// run down while the cluster has no leader. So holdLease renews it until ctx is done, and jobs that
+// are slow to stop stay claimed.
 func (w *worker[T]) holdLease(ctx context.Context, session *concurrency.Session) {
 	<-session.Done()
 	if errors.Is(session.Err(), kv.ErrLeaseNotFound) {
@@ -224,7 +227,8 @@ func sleep(ctx context.Context, d time.Duration) bool {
 
 // work dispatches jobs, unless or until there is an error.
 func (w *worker[T]) work(err error) {
-	// What has cut this worker off may have hit the others too. They get time to return and store their results.
+	// What has cut this worker off may have hit the others too. They get time to return and store
+	// their results.
 	var truce time.Time
 	if err == nil && w.lapsed.Swap(false) {
 		truce = time.Now().Add(w.q.leaseTTL())
@@ -264,7 +268,8 @@ func (w *worker[T]) retry(ctx context.Context, fn func(context.Context) error) e
 	return kv.Ended(ctx)
 }
 
-// pause waits before a failed call is repeated. If that would not help, it stops the worker and returns err.
+// pause waits before a failed call is repeated. If that would not help, it stops the worker and
+// returns err.
 func (w *worker[T]) pause(ctx context.Context, err error) error {
 	if isLasting(err) {
 		w.quit(err)
@@ -281,9 +286,10 @@ func (w *worker[T]) pause(ctx context.Context, err error) error {
 	return nil
 }
 
-// withGrace returns a context for a write that settles a job. It outlasts the worker's lease, unless Work is stopping.
-// Then it ends graceTime after the contexts of the worker's jobs, or after the call if that is later. Stopping therefore
-// does not usually leave the outcome of a write unknown, and does not spend all of Drain on a cluster that has gone.
+// withGrace returns a context for a write that settles a job. It outlasts the worker's lease,
+// unless Work is stopping. Then it ends graceTime after the contexts of the worker's jobs, or after
+// the call if that is later. Stopping therefore does not usually leave the outcome of a write
+// unknown, and does not spend all of Drain on a cluster that has gone.
 func (w *worker[T]) withGrace() (context.Context, func()) {
 	over, end := context.WithCancel(context.WithoutCancel(w.ctx))
 	unhook := context.AfterFunc(w.taking, func() {

@@ -25,8 +25,8 @@ func (b *browser) list(w http.ResponseWriter, r *http.Request) {
 	render(w, "keys", p)
 }
 
-// entries fills the page with the entries that follow after. It lists only keys, because List also reads keys inside folders, and
-// then reads the values that it shows.
+// entries fills the page with the entries that follow after. It lists only keys, because List also
+// reads keys inside folders, and then reads the values that it shows.
 func (b *browser) entries(ctx context.Context, p *keysPage, after string, rev replkv.Revision) error {
 	size, listed := 0, rev
 	for e, err := range kv.List(ctx, resumed{b.db, after}, parseKey(p.Prefix), separator, replkv.Local(), replkv.AtRevision(rev), replkv.KeysOnly(), replkv.ReadAt(&listed)) {
@@ -52,7 +52,8 @@ func (b *browser) entries(ctx context.Context, p *keysPage, after string, rev re
 	return nil
 }
 
-// hidden reports whether an entry must be left out. A folder is shown only if it has a visible key, because its name is a part of its keys.
+// hidden reports whether an entry must be left out. A folder is shown only if it has a visible key,
+// because its name is a part of its keys.
 func (b *browser) hidden(ctx context.Context, e kv.ListEntry, rev replkv.Revision) (bool, error) {
 	if !e.Group {
 		return b.hide(e.Key), nil
@@ -65,7 +66,8 @@ func (b *browser) hidden(ctx context.Context, e kv.ListEntry, rev replkv.Revisio
 	return true, nil
 }
 
-// resumed is a store whose scans begin after a key. It lets List continue where the previous page has ended.
+// resumed is a store whose scans begin after a key. It lets List continue where the previous page
+// has ended.
 type resumed struct {
 	kv.KV
 	after string // "" on the first page
@@ -81,8 +83,8 @@ func (s resumed) Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) it
 // folder is a link in the path above a list or a key.
 type folder struct{ Name, Prefix string }
 
-// Path returns the folders that contain the page's key or prefix, from the outermost one. A deep key gets only its first folders, because
-// each link repeats the ones before it.
+// Path returns the folders that contain the page's key or prefix, from the outermost one. A deep
+// key gets only its first folders, because each link repeats the ones before it.
 func (p *keysPage) Path() (path []folder) {
 	const most = 16
 	key, prefix := p.Key, ""

@@ -5,15 +5,17 @@ import (
 	"encoding/json"
 )
 
-// Limits for JSON that is shown indented. Indentation grows with the square of the depth, so a small value could otherwise fill the memory.
+// Limits for JSON that is shown indented. Indentation grows with the square of the depth, so a
+// small value could otherwise fill the memory.
 const (
 	mostJSONBytes     = 64 << 10
 	mostJSONDepth     = 32
 	mostIndentedBytes = 128 << 10
 )
 
-// indentJSON returns an indented copy of a JSON object or array. It returns "" for other values, and for those beyond the limits.
-// Only white space changes, so numbers and the order of fields stay as they are.
+// indentJSON returns an indented copy of a JSON object or array. It returns "" for other values,
+// and for those beyond the limits. Only white space changes, so numbers and the order of fields
+// stay as they are.
 func indentJSON(value []byte) string {
 	if len(value) > mostJSONBytes {
 		return ""

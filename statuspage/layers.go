@@ -12,7 +12,8 @@ import (
 // left to render the page.
 const rowsAfterTimeout = 1000
 
-// layers shows the queues and indexes below a prefix, at the newest revision. Unlike the other pages, it needs a leader.
+// layers shows the queues and indexes below a prefix, at the newest revision. Unlike the other
+// pages, it needs a leader.
 func (b *browser) layers(w http.ResponseWriter, r *http.Request) {
 	p := &keysPage{header: header{b.id, "layers"}, Prefix: r.FormValue("prefix")}
 	ctx, cancel := context.WithTimeout(r.Context(), keysTimeout*4/5)

@@ -9,14 +9,16 @@ import (
 	"unicode/utf8"
 )
 
-// isText reports whether a value is UTF-8 without the control characters that are typical of binary formats.
+// isText reports whether a value is UTF-8 without the control characters that are typical of binary
+// formats.
 func isText(value []byte) bool {
 	return utf8.Valid(value) && !bytes.ContainsFunc(value, func(r rune) bool { return r < ' ' && !isLayout(r) })
 }
 
 func isLayout(r rune) bool { return r == '\n' || r == '\r' || r == '\t' }
 
-// escapeInvisible escapes the characters that a reader cannot see, or that reorder the text. It uses JSON's escapes, so JSON keeps its meaning.
+// escapeInvisible escapes the characters that a reader cannot see, or that reorder the text. It
+// uses JSON's escapes, so JSON keeps its meaning.
 func escapeInvisible(text string) string {
 	var out strings.Builder
 	var previous rune
@@ -57,7 +59,8 @@ func joins(previous, r, next rune) bool {
 	return (r == joiner || r == nonJoiner) && unicode.In(previous, shapedScripts...)
 }
 
-// taggedFlags are the emoji for England, Scotland and Wales. Anywhere else, their tag characters are hidden text.
+// taggedFlags are the emoji for England, Scotland and Wales. Anywhere else, their tag characters
+// are hidden text.
 var taggedFlags = []string{
 	"🏴\U000e0067\U000e0062\U000e0065\U000e006e\U000e0067\U000e007f",
 	"🏴\U000e0067\U000e0062\U000e0073\U000e0063\U000e0074\U000e007f",

@@ -20,8 +20,8 @@ import (
 	"github.com/replkv/replkv/store/internal/index"
 )
 
-// shop is a store without a janitor, and a model of its items. Most of its revisions change several keys, of which
-// only one stays live.
+// shop is a store without a janitor, and a model of its items. Most of its revisions change several
+// keys, of which only one stays live.
 type shop struct {
 	*leaseLog
 	o      Options
@@ -209,8 +209,8 @@ func (r *steppingReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// TestRunsAgainTransfer breaks the stream of a state, or fails an operation on the receiver's disk. The sender
-// changes its files before the next attempt.
+// TestRunsAgainTransfer breaks the stream of a state, or fails an operation on the receiver's disk.
+// The sender changes its files before the next attempt.
 func TestRunsAgainTransfer(t *testing.T) {
 	sweep.Heavy(t)
 	interrupt.Sweep(t, 7, func(t *testing.T, steps *interrupt.Steps) interrupt.Job {
@@ -219,7 +219,8 @@ func TestRunsAgainTransfer(t *testing.T) {
 		to.change("outdated")
 		from.sell(8)
 		from.compact()
-		// An error in an open engine or in CURRENT stops the store, so nothing runs again. See TestDiskErrorPoints.
+		// An error in an open engine or in CURRENT stops the store, so nothing runs again. See
+		// TestDiskErrorPoints.
 		fs.SetFault(func(op faultfs.Op) error {
 			if strings.Contains(op.Path, tempPrefix) && !strings.Contains(op.Path, currentName) && op.Is(faultfs.Mutating, "") ||
 				op.Is(faultfs.Rename, "") && strings.HasPrefix(path.Base(op.Path), enginePrefix) {

@@ -18,8 +18,8 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// allocated returns how many bytes the process allocates during fn. Unlike visited rows, they include the work
-// inside Pebble. The test must not run in parallel with others.
+// allocated returns how many bytes the process allocates during fn. Unlike visited rows, they
+// include the work inside Pebble. The test must not run in parallel with others.
 func allocated(fn func()) uint64 {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -28,8 +28,8 @@ func allocated(fn func()) uint64 {
 	return after.TotalAlloc - before.TotalAlloc
 }
 
-// TestHeartbeatDoesNotAge writes one key every ten seconds and compacts the history, in a store whose memtable
-// never fills up.
+// TestHeartbeatDoesNotAge writes one key every ten seconds and compacts the history, in a store
+// whose memtable never fills up.
 func TestHeartbeatDoesNotAge(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -51,8 +51,8 @@ func TestHeartbeatDoesNotAge(t *testing.T) {
 	})
 }
 
-// TestStartReadsLittleHistory checks how many changes a start has to read if the process is killed. A few keys
-// change often, in few revisions.
+// TestStartReadsLittleHistory checks how many changes a start has to read if the process is killed.
+// A few keys change often, in few revisions.
 func TestStartReadsLittleHistory(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()
@@ -81,7 +81,8 @@ func TestStartReadsLittleHistory(t *testing.T) {
 	})
 }
 
-// TestQuietStoreFlushes checks that a single write reaches the state's files, and that an idle store creates none.
+// TestQuietStoreFlushes checks that a single write reaches the state's files, and that an idle
+// store creates none.
 func TestQuietStoreFlushes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -121,7 +122,8 @@ func TestDeletedKeysLeaveMemory(t *testing.T) {
 
 const mb = 1 << 20
 
-// life is a store that compacts its history while time passes, and the size that its items should have.
+// life is a store that compacts its history while time passes, and the size that its items should
+// have.
 type life struct {
 	*loader
 	sizes map[string]int
@@ -146,8 +148,9 @@ func (l *life) wait(d time.Duration) {
 	synctest.Wait()
 }
 
-// TestGarbageLeavesTheDisk checks the size of the state after several kinds of writes. Each also runs without a
-// collector, followed by a restart, so that the store finds garbage that it has not seen arise.
+// TestGarbageLeavesTheDisk checks the size of the state after several kinds of writes. Each also
+// runs without a collector, followed by a restart, so that the store finds garbage that it has not
+// seen arise.
 func TestGarbageLeavesTheDisk(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()
@@ -291,8 +294,8 @@ func TestShortRunsCollect(t *testing.T) {
 	}
 }
 
-// TestGarbageOutlivesView checks that the space of garbage that a view has needed comes back after the view, and that
-// the store does not keep rewriting it meanwhile.
+// TestGarbageOutlivesView checks that the space of garbage that a view has needed comes back after
+// the view, and that the store does not keep rewriting it meanwhile.
 func TestGarbageOutlivesView(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()
@@ -322,7 +325,8 @@ func TestGarbageOutlivesView(t *testing.T) {
 	})
 }
 
-// TestDamageEndsCollection checks that the store does not keep copying a segment up to a value that it cannot read.
+// TestDamageEndsCollection checks that the store does not keep copying a segment up to a value that
+// it cannot read.
 func TestDamageEndsCollection(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()
@@ -353,8 +357,8 @@ func TestDamageEndsCollection(t *testing.T) {
 	})
 }
 
-// TestManifestIsBounded checks that the manifest does not grow with each flush, and that a state whose manifest has been
-// replaced can be scrubbed and sent.
+// TestManifestIsBounded checks that the manifest does not grow with each flush, and that a state
+// whose manifest has been replaced can be scrubbed and sent.
 func TestManifestIsBounded(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()

@@ -35,7 +35,8 @@ func flushedStore(t *testing.T, o Options) *loader {
 	return l
 }
 
-// TestUnreadableFile checks that Open and Scrub name a file that cannot be opened, and do not take it for damage.
+// TestUnreadableFile checks that Open and Scrub name a file that cannot be opened, and do not take
+// it for damage.
 func TestUnreadableFile(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()

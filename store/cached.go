@@ -6,8 +6,9 @@ import (
 	"github.com/replkv/replkv/store/internal/index"
 )
 
-// This file has the reads that use only the memory, so that their caller never waits for the disk. If ok is false, the
-// ordinary read has the answer or the error. They take no reference to the engine, because the last one would close it.
+// This file has the reads that use only the memory, so that their caller never waits for the disk.
+// If ok is false, the ordinary read has the answer or the error. They take no reference to the
+// engine, because the last one would close it.
 
 // cachedStore reads a store's live engine.
 type cachedStore struct{ s *Store }

@@ -11,7 +11,8 @@ import (
 
 // This file tests which pages get room in the cache.
 
-// Table.Page reads one item more than it returns, and a loop may leave a page at any item and continue later.
+// Table.Page reads one item more than it returns, and a loop may leave a page at any item and
+// continue later.
 func TestExportInOverlappingPagesEvictsNothing(t *testing.T) {
 	for _, c := range []struct {
 		Page
@@ -75,7 +76,8 @@ func TestLargeRangeIsCachedAfterAnExport(t *testing.T) {
 	}
 }
 
-// Deletions empty many ranges of the young generation, and the range that spans them belongs to the old one.
+// Deletions empty many ranges of the young generation, and the range that spans them belongs to the
+// old one.
 func TestEmptiedRangesDoNotHideALongerOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := memLoader(t, Options{})

@@ -84,7 +84,8 @@ func TestRunningTime(t *testing.T) {
 	}
 }
 
-// TestFirstRevision checks that only the first command after a founding raises the revision, and only from format 4 on.
+// TestFirstRevision checks that only the first command after a founding raises the revision, and
+// only from format 4 on.
 func TestFirstRevision(t *testing.T) {
 	const founded, first = 1 + command.FoundingGap, 5 * command.FoundingGap
 	for format, want := range map[kv.Format]kv.Revision{command.Format3: founded, command.Format4: first} {

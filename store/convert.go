@@ -21,8 +21,8 @@ import (
 )
 
 // convertIfOld converts the live engine if it has format 0, and returns the name of the engine that
-// is live afterwards. It writes a new engine and then replaces CURRENT. Until then, the release that
-// wrote the old engine can still open the directory.
+// is live afterwards. It writes a new engine and then replaces CURRENT. Until then, the release
+// that wrote the old engine can still open the directory.
 func (s *Store) convertIfOld(name string) (string, error) {
 	fs := s.opts.FS
 	next := nextEngineName(name)
@@ -52,8 +52,8 @@ func (s *Store) convertIfOld(name string) (string, error) {
 	return next, s.removeLeftovers(next)
 }
 
-// sortBytes is the memory for sorting the changes of a state. A larger state is sorted in more runs, and
-// is converted only once.
+// sortBytes is the memory for sorting the changes of a state. A larger state is sorted in more
+// runs, and is converted only once.
 const sortBytes = 32 << 20
 
 // convert writes the state in the engine from to a new engine.
@@ -249,8 +249,8 @@ func (w *rowWriter) commit() error {
 
 func (w *rowWriter) close() error { return errors.Join(w.b.Close(), w.e.End()) }
 
-// copyChanges writes the rows that each provides in the order of their revisions, and indexes them as
-// apply does.
+// copyChanges writes the rows that each provides in the order of their revisions, and indexes them
+// as apply does.
 func (w *rowWriter) copyChanges(st State, each func(add func(k, encoded []byte) error) error) error {
 	var changes []row.Change
 	bytes, x := 0, w.e.index

@@ -17,7 +17,8 @@ import (
 	"github.com/replkv/replkv/store/internal/engine"
 )
 
-// The tests in this file count the rows that operations visit, at one size and at ten times that size.
+// The tests in this file count the rows that operations visit, at one size and at ten times that
+// size.
 
 // memLoader returns a loader for a store of the newest format, in memory unless o says otherwise.
 func memLoader(t *testing.T, o Options) *loader {
@@ -395,7 +396,8 @@ func TestQuietStoreShrinks(t *testing.T) {
 			l := memLoader(t, Options{})
 			value := make([]byte, 8<<10)
 			rand.NewChaCha8([32]byte{}).Read(value)
-			// A tenth of the state must exceed the 4 MiB of garbage that are not worth a collection.
+			// A tenth of the state must exceed the 4 MiB of garbage that are not worth a
+			// collection.
 			l.each(0, 6000, func(i int) *command.Op { return &command.Op{Kind: command.Set, Key: benchKey(i), Value: value} })
 			l.restart()
 			full, _ := l.s.Size()

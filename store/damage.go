@@ -7,10 +7,12 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file lets a store outlive damage, if Options.OnDamage is set. Damage and refusals belong to an
-// engine, so they end when Install or Replace swaps it, and late reports about an old engine have no effect.
+// This file lets a store outlive damage, if Options.OnDamage is set. Damage and refusals belong to
+// an engine, so they end when Install or Replace swaps it, and late reports about an old engine
+// have no effect.
 
-// badEntry is an error in a log entry. Another state would not help, because every member has that entry.
+// badEntry is an error in a log entry. Another state would not help, because every member has that
+// entry.
 type badEntry struct{ error }
 
 func (b badEntry) Unwrap() error { return b.error }
@@ -44,8 +46,8 @@ func (s *Store) failed(e *database, err error) {
 	s.fail(err)
 }
 
-// Damage returns the first damage that has been found in the state, or nil. A Scrub that passes clears it.
-// It is always nil without Options.OnDamage.
+// Damage returns the first damage that has been found in the state, or nil. A Scrub that passes
+// clears it. It is always nil without Options.OnDamage.
 //
 // Deprecated: only replkv itself needs it.
 func (s *Store) Damage() error {
@@ -55,8 +57,9 @@ func (s *Store) Damage() error {
 	return nil
 }
 
-// Refuse makes all reads, Apply and Checkpoint fail with why, which must wrap kv.ErrCorrupt, until Install
-// or Replace brings another state. State, Config and Member still describe the refused state.
+// Refuse makes all reads, Apply and Checkpoint fail with why, which must wrap kv.ErrCorrupt, until
+// Install or Replace brings another state. State, Config and Member still describe the refused
+// state.
 //
 // Deprecated: only replkv itself needs it.
 func (s *Store) Refuse(why error) {
@@ -65,14 +68,14 @@ func (s *Store) Refuse(why error) {
 	}
 }
 
-// ErrHalted is part of a Refusal that concerns only Apply, because an entry needs damaged data. Reads still see
-// the state before that entry.
+// ErrHalted is part of a Refusal that concerns only Apply, because an entry needs damaged data.
+// Reads still see the state before that entry.
 //
 // Deprecated: only replkv itself needs it.
 var ErrHalted = errors.New("no more entries can be applied")
 
-// Refusal returns why the state is refused, or nil. See Refuse. With Options.OnDamage, the store also refuses a
-// state by itself if damage keeps it from applying entries.
+// Refusal returns why the state is refused, or nil. See Refuse. With Options.OnDamage, the store
+// also refuses a state by itself if damage keeps it from applying entries.
 //
 // Deprecated: only replkv itself needs it.
 func (s *Store) Refusal() error {

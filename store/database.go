@@ -10,16 +10,16 @@ import (
 	"github.com/replkv/replkv/store/internal/index"
 )
 
-// database is an engine with its index, and with what the store knows about this copy of the state. Install and
-// Replace swap it as a whole.
+// database is an engine with its index, and with what the store knows about this copy of the state.
+// Install and Replace swap it as a whole.
 type database struct {
 	engine.Engine
 	index  *index.Index
 	origin origin
 	memos  atomic.Int64 // how often the memo has been saved
 	step   int64        // the margin.Step of a disk that is smaller than those with the full reserve, or 0
-	// state is the state as of the newest committed batch. The index's lock guards it: it changes only in the
-	// callback of Publish, and views read it in the callback of Admit.
+	// state is the state as of the newest committed batch. The index's lock guards it: it changes
+	// only in the callback of Publish, and views read it in the callback of Admit.
 	state State
 
 	damage, refusal, halt atomic.Pointer[error] // see Store.Damage, Store.Refuse and ErrHalted
@@ -28,7 +28,8 @@ type database struct {
 	leaseHashes           leaseHashes
 }
 
-// openDatabase opens the engine in dir, without an index. It calls report if the engine fails or finds damaged data.
+// openDatabase opens the engine in dir, without an index. It calls report if the engine fails or
+// finds damaged data.
 func openDatabase(dir string, o Options, readOnly bool, report func(*database, error)) (*database, error) {
 	e := &database{origin: newOrigin()}
 	var free func() int64
@@ -49,5 +50,6 @@ func openDatabase(dir string, o Options, readOnly bool, report func(*database, e
 	return e, nil
 }
 
-// flushAll is like Flush, but includes the rows of all keys. After Flush, the index may have to reconstruct some of them.
+// flushAll is like Flush, but includes the rows of all keys. After Flush, the index may have to
+// reconstruct some of them.
 func (e *database) flushAll() error { return e.FlushAfter(e.index.Write) }

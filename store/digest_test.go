@@ -12,8 +12,8 @@ import (
 	"github.com/replkv/replkv/store/internal/index"
 )
 
-// TestCatchingUpBeyondTheCache lets readers take turns, as the watches of a loop do. They must read the
-// history once, although its digests do not fit into the cache.
+// TestCatchingUpBeyondTheCache lets readers take turns, as the watches of a loop do. They must read
+// the history once, although its digests do not fit into the cache.
 func TestCatchingUpBeyondTheCache(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()

@@ -17,8 +17,9 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// This file computes the hashes by which members compare their states. They cover only what is the same on
-// all members: no files, marks, segments or history. Changing one needs a new subject in the peer protocol.
+// This file computes the hashes by which members compare their states. They cover only what is the
+// same on all members: no files, marks, segments or history. Changing one needs a new subject in
+// the peer protocol.
 
 // link is the beginning of State.Chain after an entry.
 type link struct {
@@ -26,7 +27,8 @@ type link struct {
 	sum   [16]byte
 }
 
-// keptLinks covers about a second at full load. It depends on how far members lag, not on the size of the state.
+// keptLinks covers about a second at full load. It depends on how far members lag, not on the size
+// of the state.
 const keptLinks = 4096
 
 // links holds the newest links of an engine, oldest first.
@@ -43,7 +45,8 @@ func (l *links) add(more ...link) {
 	}
 }
 
-// links returns the link of a state, or none if its chain depends on when it was converted from format 0.
+// links returns the link of a state, or none if its chain depends on when it was converted from
+// format 0.
 func (s *State) links(dst []link) []link {
 	if s.oldRules {
 		return dst
@@ -51,8 +54,8 @@ func (s *State) links(dst []link) []link {
 	return append(dst, link{s.Index, [16]byte(s.Chain[:])})
 }
 
-// ChainAt returns the beginning of what State.Chain was at an index. It knows the last few thousand entries
-// that have been applied since the state was opened.
+// ChainAt returns the beginning of what State.Chain was at an index. It knows the last few thousand
+// entries that have been applied since the state was opened.
 //
 // Deprecated: only replkv itself needs it.
 func (s *Store) ChainAt(index uint64) ([16]byte, error) {
@@ -85,8 +88,9 @@ const (
 	sliceBytes = 1 << 20
 )
 
-// HashSlice hashes the first items from a key onwards, at revision rev. Members with the same items return
-// the same Slice. It reads the values from the files, and also notices if a cached value differs.
+// HashSlice hashes the first items from a key onwards, at revision rev. Members with the same items
+// return the same Slice. It reads the values from the files, and also notices if a cached value
+// differs.
 //
 // Deprecated: only replkv itself needs it.
 func (s *Store) HashSlice(rev kv.Revision, from string) (out Slice, err error) {
@@ -142,8 +146,8 @@ func appendItem(b []byte, it *kv.Item) []byte {
 	return b
 }
 
-// hashLeases returns a hash of the leases and their keys, and the index that they belong to. snap is of e. It ends early if that is
-// closed or replaced, because the leases have no limit.
+// hashLeases returns a hash of the leases and their keys, and the index that they belong to. snap
+// is of e. It ends early if that is closed or replaced, because the leases have no limit.
 func (s *Store) hashLeases(e *database, snap *pebble.Snapshot) (index uint64, sum [32]byte, err error) {
 	st, err := loadState(snap)
 	if err != nil {
@@ -179,8 +183,8 @@ type leaseHash struct {
 // keptLeaseHashes is enough for all members to ask at the same time.
 const keptLeaseHashes = 16
 
-// leaseHashes holds the newest results of an engine, oldest first. Leases have no history, so members can
-// compare them only at an entry that asks for it.
+// leaseHashes holds the newest results of an engine, oldest first. Leases have no history, so
+// members can compare them only at an entry that asks for it.
 type leaseHashes struct {
 	mu   sync.Mutex
 	list []*leaseHash
@@ -212,8 +216,8 @@ func (s *Store) beginLeaseHash(e *database, index uint64) {
 	}()
 }
 
-// LeaseHashAt returns what HashLeases would have returned at an index. It knows only the last few entries
-// that asked for this hash, and only if they were applied since the state was opened.
+// LeaseHashAt returns what HashLeases would have returned at an index. It knows only the last few
+// entries that asked for this hash, and only if they were applied since the state was opened.
 //
 // Deprecated: only replkv itself needs it.
 func (s *Store) LeaseHashAt(index uint64) ([32]byte, error) {

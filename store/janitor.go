@@ -16,8 +16,9 @@ import (
 // janitor writes the rows of changed keys, surveys them, removes compacted history, collects
 // garbage, and moves lasting values into key order. Its work never changes the result of a read.
 //
-// Each kind of work is due after an amount of writes, or after a time. So none piles up, whether the store
-// is busy or quiet. What is due follows from the stored state, so a store that is open only briefly does its share.
+// Each kind of work is due after an amount of writes, or after a time. So none piles up, whether
+// the store is busy or quiet. What is due follows from the stored state, so a store that is open
+// only briefly does its share.
 type janitor struct {
 	s *Store
 	// Removing history can take long, so the rows have their own goroutine. Each has a channel of
@@ -51,16 +52,17 @@ type progress struct{ applied, indexed, cleared uint64 }
 // are keeping up a chance to read past a compaction that is close to the newest revision.
 const sweepDelay = time.Second
 
-// rowDelay is how often the rows of changed keys are written, unless the backlog or walks ask for it sooner.
-// With 100,000 keys at full load, waiting saves five out of six row writes.
+// rowDelay is how often the rows of changed keys are written, unless the backlog or walks ask for
+// it sooner. With 100,000 keys at full load, waiting saves five out of six row writes.
 const rowDelay = 10 * time.Second
 
-// roundDelay is the time between two rounds. History that was compacted before one round is removed by the next, so
-// its space comes back within a minute.
+// roundDelay is the time between two rounds. History that was compacted before one round is removed
+// by the next, so its space comes back within a minute.
 const roundDelay = 20 * time.Second
 
-// flushDelay is the longest time that a write stays in the memtable. Reads step over the overwritten rows in it,
-// and after each range deletion, the next read sorts all of its range deletions again. Each flush creates several files.
+// flushDelay is the longest time that a write stays in the memtable. Reads step over the
+// overwritten rows in it, and after each range deletion, the next read sorts all of its range
+// deletions again. Each flush creates several files.
 const flushDelay = 10 * time.Minute
 
 // closingTime limits the work that Close does for a store that has not had a round.
@@ -79,8 +81,8 @@ func startJanitor(s *Store) *janitor {
 	return j
 }
 
-// Busy reports whether the store is flushing, compacting or surveying, or has yet to remove compacted history. Work that
-// becomes due only as time passes does not count.
+// Busy reports whether the store is flushing, compacting or surveying, or has yet to remove
+// compacted history. Work that becomes due only as time passes does not count.
 //
 // Deprecated: only replkv itself needs it.
 func (s *Store) Busy() bool {
@@ -182,7 +184,8 @@ func (j *janitor) keepHistory() {
 	}
 }
 
-// arrange takes a step of index.Arrange. It returns when to take the next one, or nil if that can wait for a round.
+// arrange takes a step of index.Arrange. It returns when to take the next one, or nil if that can
+// wait for a round.
 func (j *janitor) arrange() <-chan time.Time {
 	began := time.Now()
 	before := j.s.State().Revision
@@ -202,8 +205,8 @@ func (j *janitor) arrange() <-chan time.Time {
 	return time.After(restAfter(time.Since(began), j.s.State().Revision-before))
 }
 
-// restAfter returns the pause after a step of arrange, during which there were so many writes. Writers come first: at
-// full load, the steps take a sixteenth of the time.
+// restAfter returns the pause after a step of arrange, during which there were so many writes.
+// Writers come first: at full load, the steps take a sixteenth of the time.
 func restAfter(took time.Duration, writes kv.Revision) time.Duration {
 	return min(15*took, time.Duration(max(0, writes))*time.Millisecond)
 }
@@ -216,8 +219,8 @@ func removeSegments(ctx context.Context, e *database) error {
 	return collect(ctx, e)
 }
 
-// collect frees garbage, unless the state is damaged. It would then copy the same changes in each round, and fail at
-// the same one.
+// collect frees garbage, unless the state is damaged. It would then copy the same changes in each
+// round, and fail at the same one.
 func collect(ctx context.Context, e *database) error {
 	if e.damage.Load() != nil {
 		return nil
@@ -225,8 +228,8 @@ func collect(ctx context.Context, e *database) error {
 	return e.index.Collect(ctx)
 }
 
-// round does the work that further writes would cause, in case none arrive. It removes history that has waited for
-// the end of its segment since the previous round, collects garbage, and flushes.
+// round does the work that further writes would cause, in case none arrive. It removes history that
+// has waited for the end of its segment since the previous round, collects garbage, and flushes.
 func (j *janitor) round(ctx context.Context, e *database) error {
 	x, last := e.index, &j.last
 	if id := weak.Make(e); last.eng != id {
@@ -265,7 +268,8 @@ func (j *janitor) with(ctx context.Context, work func(context.Context, *database
 	return err
 }
 
-// ask has keepHistory call work, and waits for the result. The context of work is also canceled by stop.
+// ask has keepHistory call work, and waits for the result. The context of work is also canceled by
+// stop.
 func (j *janitor) ask(ctx context.Context, work func(context.Context, *database) error) error {
 	if err := ctx.Err(); err != nil {
 		return err

@@ -138,7 +138,8 @@ func TestOnlyGrantsHaveALimit(t *testing.T) {
 	l.want(command.Exists, 1, grantOp(99))
 }
 
-// TestNewLeaseAvoidsOneOnDisk takes the ID that the next Set would draw, before and after the filter covers it.
+// TestNewLeaseAvoidsOneOnDisk takes the ID that the next Set would draw, before and after the
+// filter covers it.
 func TestNewLeaseAvoidsOneOnDisk(t *testing.T) {
 	l := newTimedLog(t, Options{}, command.Format5)
 	for _, key := range []string{"first", "second"} {
@@ -152,7 +153,8 @@ func TestNewLeaseAvoidsOneOnDisk(t *testing.T) {
 	}
 }
 
-// TestGoldenFormat5 records the rows of leases in every state, and with the state row, the hash of their effects.
+// TestGoldenFormat5 records the rows of leases in every state, and with the state row, the hash of
+// their effects.
 func TestGoldenFormat5(t *testing.T) {
 	l := newTimedLog(t, Options{}, command.Format4)
 	for _, key := range []string{"in memory", "converted", "set again"} {
@@ -276,7 +278,8 @@ func (l *timedLog) randomOp(r *rand.Rand) *command.Op {
 	return ops[r.IntN(len(ops))]
 }
 
-// TestLeasesDoNotDependOnBatches applies a random log entry by entry, and again in large Pebble batches with restarts.
+// TestLeasesDoNotDependOnBatches applies a random log entry by entry, and again in large Pebble
+// batches with restarts.
 func TestLeasesDoNotDependOnBatches(t *testing.T) {
 	for seed := range sweep.Size[uint64](10, 200) {
 		seed += sweep.Seed()
@@ -337,7 +340,8 @@ func TestLostLeaseRowsAreNoticed(t *testing.T) {
 	}
 }
 
-// FuzzDiskLeaseRows checks that the decoders refuse a row, or return what can be written and listed again.
+// FuzzDiskLeaseRows checks that the decoders refuse a row, or return what can be written and listed
+// again.
 func FuzzDiskLeaseRows(f *testing.F) {
 	l := leaseRow{Lease: Lease{ID: 7, TTL: time.Minute, Remaining: time.Second, Keys: 1, KeyBytes: 1}, first: "k", onDisk: true}
 	f.Add(l.appendKey(nil), l.appendValue(nil))

@@ -10,8 +10,8 @@ func (a *applier) ttlLeasesInMemory() bool { return a.st.Format() < command.Form
 // roomInMemory reports whether keys with a TTL may create more leases.
 func (a *applier) roomInMemory(more int) bool { return a.leases.inMemory+more <= a.limits.leases }
 
-// roomBesideTTLLeases reports whether Grant may create a lease. Format 4 allows it more than keys with a TTL, so that those
-// cannot keep sessions and locks from starting.
+// roomBesideTTLLeases reports whether Grant may create a lease. Format 4 allows it more than keys
+// with a TTL, so that those cannot keep sessions and locks from starting.
 func (a *applier) roomBesideTTLLeases() bool {
 	if a.st.Format() < command.Format4 {
 		return a.roomInMemory(1)

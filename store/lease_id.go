@@ -27,15 +27,17 @@ func (a *applier) freeLeaseID(rev, sub uint64) (uint64, error) {
 		if err != nil || (id != 0 && taken == nil) {
 			return id, err
 		}
-		// The next candidate is pseudo-random, so that a user cannot slow down many Sets by occupying consecutive IDs.
+		// The next candidate is pseudo-random, so that a user cannot slow down many Sets by
+		// occupying consecutive IDs.
 		id = (id*0x9e3779b97f4a7c15 + 1) & command.MaxLeaseID
 	}
 }
 
-// ttlLeaseID returns the first candidate for the ID of a key's own lease. From format 4 on, it depends on the writer's session, which no
-// other caller knows. Otherwise a caller could have a Revoke of that ID authorized while the lease has no key yet. The high bits
-// follow the revision, so that the rows of new leases lie together. The keys of one transaction get consecutive IDs, because
-// their leases do not exist yet.
+// ttlLeaseID returns the first candidate for the ID of a key's own lease. From format 4 on, it
+// depends on the writer's session, which no other caller knows. Otherwise a caller could have a
+// Revoke of that ID authorized while the lease has no key yet. The high bits follow the revision,
+// so that the rows of new leases lie together. The keys of one transaction get consecutive IDs,
+// because their leases do not exist yet.
 func (a *applier) ttlLeaseID(rev, sub uint64) uint64 {
 	if a.st.Format() < command.Format4 || a.writer == command.NoSession {
 		return (rev<<20 + sub) & command.MaxLeaseID
@@ -48,8 +50,8 @@ func (a *applier) ttlLeaseID(rev, sub uint64) uint64 {
 	return (rev>>10<<40 | n>>19<<20 | verbs.DrawnBit | n%(1<<19)) & command.MaxLeaseID
 }
 
-// drawnIDs saves the read that shows a new ID to be free. It is a filter of the committed leases on disk in the range from which
-// ttlLeaseID draws at present. It never affects a result.
+// drawnIDs saves the read that shows a new ID to be free. It is a filter of the committed leases on
+// disk in the range from which ttlLeaseID draws at present. It never affects a result.
 type drawnIDs struct {
 	from, to uint64
 	seen     [1 << 10]uint64 // a bit for each value of 16 random bits of an ID

@@ -109,8 +109,9 @@ func decodeListing(key, value []byte) (leasetable.Listing, error) {
 
 var leaseSpaces = []byte{row.SpaceDiskLease, row.SpaceLease}
 
-// leaseReader reads the rows of many leases with one iterator for each space, because a new iterator would open a table in each level.
-// That is cheapest if the IDs ascend. The rows must not change until it is closed.
+// leaseReader reads the rows of many leases with one iterator for each space, because a new
+// iterator would open a table in each level. That is cheapest if the IDs ascend. The rows must not
+// change until it is closed.
 type leaseReader struct {
 	from      pebble.Reader
 	iterators [row.SpaceDiskLease + 1]*pebble.Iterator
@@ -145,8 +146,9 @@ func (r *leaseReader) findIn(space byte, id kv.LeaseID) (l leaseRow, there bool,
 	return l, err == nil, err
 }
 
-// value returns the row of a lease, or nil. It looks up one that is far from the previous one by itself, because an iterator
-// would read a block in each level, and not only in the one that has the row.
+// value returns the row of a lease, or nil. It looks up one that is far from the previous one by
+// itself, because an iterator would read a block in each level, and not only in the one that has
+// the row.
 func (r *leaseReader) value(key []byte, id kv.LeaseID) ([]byte, error) {
 	near := id >= r.previous && id-r.previous < drawnRange/16
 	r.previous = id

@@ -10,8 +10,9 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// A transaction creates its leases only at its end, so its keys must not draw their IDs independently.
-// In testSession, hashes of the revision 7728 with the changes 6088 and 8633 are equal.
+// A transaction creates its leases only at its end, so its keys must not draw their IDs
+// independently. In testSession, hashes of the revision 7728 with the changes 6088 and 8633 are
+// equal.
 func TestKeysOfOneTransactionGetTheirOwnLeases(t *testing.T) {
 	sweep.Heavy(t)
 	const first, second = 6088, 8633

@@ -13,8 +13,8 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// Lineage returns the random name of the history that the state belongs to. It is zero until a leader at format 3
-// has committed one, and again after Found.
+// Lineage returns the random name of the history that the state belongs to. It is zero until a
+// leader at format 3 has committed one, and again after Found.
 func (s State) Lineage() [16]byte { return s.lineage }
 
 func (s *State) named() bool { return s.lineage != [16]byte{} }
@@ -46,12 +46,12 @@ const keptTerms = 4096
 
 const termVersion = 1
 
-// termMark is a revision within a term. A majority that was rolled back may use a term again, so the term is also
-// identified by its first command.
+// termMark is a revision within a term. A majority that was rolled back may use a term again, so
+// the term is also identified by its first command.
 //
-// The state keeps a table of terms, because the log and the history are too short to prove that one state contains another.
-// State A contains state B if both know the same first command of B's last term, and that term has reached B's revision in
-// A.
+// The state keeps a table of terms, because the log and the history are too short to prove that one
+// state contains another. State A contains state B if both know the same first command of B's last
+// term, and that term has reached B's revision in A.
 type termMark struct {
 	term     uint64
 	first    [16]byte // hash of the first command's entry
@@ -82,8 +82,8 @@ func (a *applier) noteTerm(e *Entry) error {
 	return a.batch.Set(binary.BigEndian.AppendUint16([]byte{row.SpaceTerm}, uint16(e.Term%keptTerms)), b, nil)
 }
 
-// termSpan returns how a term began, or zero if db has no row for it, and the newest revision of that term. The rows must
-// be at least as new as st.
+// termSpan returns how a term began, or zero if db has no row for it, and the newest revision of
+// that term. The rows must be at least as new as st.
 func termSpan(db pebble.Reader, st State, term uint64) (began termMark, last kv.Revision, err error) {
 	last = st.Revision
 	lower, upper := row.SpaceBounds(row.SpaceTerm)
@@ -134,7 +134,8 @@ func (s *Store) readTerms(read func(db pebble.Reader, st State) error) (err erro
 	return read(e.DB, st)
 }
 
-// Landmark describes how far the state has come, for Contains. It is nil if the state has no lineage.
+// Landmark describes how far the state has come, for Contains. It is nil if the state has no
+// lineage.
 //
 // Deprecated: only replkv itself needs it.
 func (s *Store) Landmark() (b []byte, err error) {
@@ -149,8 +150,9 @@ func (s *Store) Landmark() (b []byte, err error) {
 	return b, err
 }
 
-// Contains returns nil if this state has all writes of the state of the same lineage that the landmark is from. It
-// returns kv.ErrFutureRevision if it lacks some, and kv.ErrCompacted if the landmark is too old to tell.
+// Contains returns nil if this state has all writes of the state of the same lineage that the
+// landmark is from. It returns kv.ErrFutureRevision if it lacks some, and kv.ErrCompacted if the
+// landmark is too old to tell.
 //
 // Deprecated: only replkv itself needs it.
 func (s *Store) Contains(landmark []byte) error {
@@ -161,8 +163,8 @@ func (s *Store) Contains(landmark []byte) error {
 	return s.readTerms(m.within)
 }
 
-// checkSuccessor returns kv.ErrFutureRevision if it is certain that another state lacks writes of the live one. A state
-// that is refused or unreadable proves nothing.
+// checkSuccessor returns kv.ErrFutureRevision if it is certain that another state lacks writes of
+// the live one. A state that is refused or unreadable proves nothing.
 func (s *Store) checkSuccessor(db pebble.Reader, next State) error {
 	live, st := s.eng.Load(), s.State()
 	if !st.named() || live.refusal.Load() != nil {

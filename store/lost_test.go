@@ -12,7 +12,8 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// newLoss returns a store that lacks the change of a live key in a settled segment, and the other change of that revision.
+// newLoss returns a store that lacks the change of a live key in a settled segment, and the other
+// change of that revision.
 func newLoss(t *testing.T, lost string) *shop {
 	s := newShop(t, Options{FS: disk.NewMem(), SmallPieces: true, OnDamage: func() {}})
 	s.sell(12)
@@ -30,7 +31,8 @@ func newLoss(t *testing.T, lost string) *shop {
 	return s
 }
 
-// TestCollectorAfterLoss checks that the collector deletes no further values, and works again once the lost one is garbage.
+// TestCollectorAfterLoss checks that the collector deletes no further values, and works again once
+// the lost one is garbage.
 func TestCollectorAfterLoss(t *testing.T) {
 	const lost = "order/5"
 	s := newLoss(t, lost)
@@ -57,7 +59,8 @@ func TestCollectorAfterLoss(t *testing.T) {
 	}
 }
 
-// TestScrubRemembersLoss checks that valid checksums do not make a state fit for backups and other members while it lacks a value.
+// TestScrubRemembersLoss checks that valid checksums do not make a state fit for backups and other
+// members while it lacks a value.
 func TestScrubRemembersLoss(t *testing.T) {
 	const lost = "order/5"
 	for name, find := range map[string]func(*shop) error{

@@ -14,9 +14,9 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// The memo is a file in an engine's directory that saves the filter, so that Open needs no survey. It stays good while the
-// state moves on, because the later changes name the keys that it lacks. Close also saves the gaps, which are only good
-// for exactly the same state.
+// The memo is a file in an engine's directory that saves the filter, so that Open needs no survey.
+// It stays good while the state moves on, because the later changes name the keys that it lacks.
+// Close also saves the gaps, which are only good for exactly the same state.
 const (
 	memoName  = "memo"
 	memoMagic = "replkvM2"
@@ -24,8 +24,8 @@ const (
 
 func (s *Store) memoPath(e *database) string { return s.opts.FS.PathJoin(e.Dir, memoName) }
 
-// saveMemo writes the memo. final is the encoded state of an engine that no longer changes, or nil. A failure only costs
-// a survey.
+// saveMemo writes the memo. final is the encoded state of an engine that no longer changes, or nil.
+// A failure only costs a survey.
 func (s *Store) saveMemo(e *database, final []byte) {
 	b, ok := e.index.AppendSavedFilter(row.AppendBytes([]byte(memoMagic), final), final != nil)
 	// After a crash, the state must not have rows that were removed before the filter was made.
@@ -49,8 +49,8 @@ func (s *Store) saveMemo(e *database, final []byte) {
 	}
 }
 
-// loadMemo gives a new index what the memo has for it. It deletes a memo that it cannot use, because one that is ahead of
-// the state would look valid later.
+// loadMemo gives a new index what the memo has for it. It deletes a memo that it cannot use,
+// because one that is ahead of the state would look valid later.
 func (s *Store) loadMemo(e *database) {
 	fs, path := s.opts.FS, s.memoPath(e)
 	b, err := disk.ReadFile(fs, path, int64(e.index.MaxSavedFilterBytes()+1<<10))
@@ -79,7 +79,8 @@ func (s *Store) countMemo(e *database) {
 	}
 }
 
-// addMemo adds the engine's memo to a checkpoint, unless it may be newer. Without it, the receiver makes a survey.
+// addMemo adds the engine's memo to a checkpoint, unless it may be newer. Without it, the receiver
+// makes a survey.
 func (c *Checkpoint) addMemo() {
 	fs := c.s.opts.FS
 	path := fs.PathJoin(c.dir, memoName)

@@ -19,7 +19,8 @@ import (
 
 func numberedKey(i int) *command.Op { return setOp(fmt.Sprint("key", i), "v") }
 
-// wantFilter checks that a store has a filter before any survey could run, and that this hides none of the keys.
+// wantFilter checks that a store has a filter before any survey could run, and that this hides none
+// of the keys.
 func wantFilter(t *testing.T, s *Store, keys int) {
 	t.Helper()
 	x := s.eng.Load().index
@@ -38,8 +39,8 @@ func wantKeys(t *testing.T, s *Store, keys int) {
 	}
 }
 
-// TestMemoOutlivesItsState checks that a memo serves after a crash and on the receiver of a state, although keys have been
-// created since.
+// TestMemoOutlivesItsState checks that a memo serves after a crash and on the receiver of a state,
+// although keys have been created since.
 func TestMemoOutlivesItsState(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -67,7 +68,8 @@ func TestMemoOutlivesItsState(t *testing.T) {
 	})
 }
 
-// TestMemoIsSavedWhileRunning checks that a store which is never closed has a memo that is young enough to be used.
+// TestMemoIsSavedWhileRunning checks that a store which is never closed has a memo that is young
+// enough to be used.
 func TestMemoIsSavedWhileRunning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := memLoader(t, Options{SmallPieces: true})
@@ -86,7 +88,8 @@ func TestMemoIsSavedWhileRunning(t *testing.T) {
 	})
 }
 
-// TestMemoFromTheFuture puts a memo beside an older state, as a copy of a running member's files might.
+// TestMemoFromTheFuture puts a memo beside an older state, as a copy of a running member's files
+// might.
 func TestMemoFromTheFuture(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ahead, l := memLoader(t, Options{}), memLoader(t, Options{})
@@ -118,7 +121,8 @@ func filterSize(s *Store) int { return s.eng.Load().index.TestHooks().Stats().Fi
 // smallCache has room for the filter of 8,000 keys.
 const smallCache = 256 << 10
 
-// TestFilterSurvivesReplace receives a state as a repair does: beside the live one, and with a small cache.
+// TestFilterSurvivesReplace receives a state as a repair does: beside the live one, and with a
+// small cache.
 func TestFilterSurvivesReplace(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -141,7 +145,8 @@ func TestFilterSurvivesReplace(t *testing.T) {
 	})
 }
 
-// TestSmallFilterIsReplaced checks that a member with a large cache does not keep the filter of one with a small cache.
+// TestSmallFilterIsReplaced checks that a member with a large cache does not keep the filter of one
+// with a small cache.
 func TestSmallFilterIsReplaced(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {

@@ -18,7 +18,8 @@ type inMemory struct{ disk.FS }
 
 func (inMemory) WritesToMemory() {}
 
-// TestPassiveStoreOnlyReads opens a store that has values to sort and history to remove. The control does both.
+// TestPassiveStoreOnlyReads opens a store that has values to sort and history to remove. The
+// control does both.
 func TestPassiveStoreOnlyReads(t *testing.T) {
 	for _, passive := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
@@ -55,7 +56,8 @@ func TestPassiveStoreOnlyReads(t *testing.T) {
 	}
 }
 
-// TestScanCachesValuesOnce checks that Pebble's cache does not fill with the blocks of values that the index has cached.
+// TestScanCachesValuesOnce checks that Pebble's cache does not fill with the blocks of values that
+// the index has cached.
 func TestScanCachesValuesOnce(t *testing.T) {
 	sweep.Heavy(t)
 	const keys, size = 8000, 10_000
@@ -76,7 +78,8 @@ func TestScanCachesValuesOnce(t *testing.T) {
 	}
 }
 
-// TestWritingRowsIsProgress checks that the watchdog does not take an apply for stalled while it writes the rows of many keys.
+// TestWritingRowsIsProgress checks that the watchdog does not take an apply for stalled while it
+// writes the rows of many keys.
 func TestWritingRowsIsProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := memLoader(t, Options{})

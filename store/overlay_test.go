@@ -35,8 +35,8 @@ func TestOverlayOrder(t *testing.T) {
 	}
 }
 
-// TestOverlayOfLargeDeletion checks that the changes of a large deletion do not move the sorted keys one by one,
-// and that later batches do not have to clear a large map.
+// TestOverlayOfLargeDeletion checks that the changes of a large deletion do not move the sorted
+// keys one by one, and that later batches do not have to clear a large map.
 func TestOverlayOfLargeDeletion(t *testing.T) {
 	sweep.Heavy(t)
 	var o overlay

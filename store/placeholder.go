@@ -19,8 +19,8 @@ import (
 
 const summaryMagic = "replkvO1"
 
-// Outline returns a summary of the state, with what a member needs to vote and to append entries: its position,
-// its configuration and its members. See OpenStandIn.
+// Outline returns a summary of the state, with what a member needs to vote and to append entries:
+// its position, its configuration and its members. See OpenStandIn.
 //
 // Deprecated: only replkv itself needs it.
 func (s *Store) Outline() []byte {
@@ -42,9 +42,9 @@ func (s *Store) Outline() []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-// OpenStandIn is like Open, for a directory whose state cannot be used. The store is a placeholder that
-// knows only the summary from Outline, and refuses its state with why.
-// The files in dir stay until Install or Replace succeeds.
+// OpenStandIn is like Open, for a directory whose state cannot be used. The store is a placeholder
+// that knows only the summary from Outline, and refuses its state with why. The files in dir stay
+// until Install or Replace succeeds.
 //
 // Deprecated: only replkv itself needs it.
 func OpenStandIn(dir string, o Options, summary []byte, why error) (*Store, error) {
@@ -60,7 +60,8 @@ func OpenStandIn(dir string, o Options, summary []byte, why error) (*Store, erro
 	for _, name := range names {
 		s.adoptPartial(name)
 	}
-	// The engine is in memory, but has the newest name on disk, so that its successor overwrites nothing.
+	// The engine is in memory, but has the newest name on disk, so that its successor overwrites
+	// nothing.
 	names = slices.DeleteFunc(names, func(n string) bool { return !strings.HasPrefix(n, enginePrefix) })
 	name := slices.Max(append(names, enginePrefix+"000001"))
 	memory := o

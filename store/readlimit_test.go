@@ -11,7 +11,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// The tests in this file use a store with 64 values of 1 KiB. Its limits on reads are 1/1024 of the real ones.
+// The tests in this file use a store with 64 values of 1 KiB. Its limits on reads are 1/1024 of the
+// real ones.
 func readLimited(t *testing.T, format kv.Format) *leaseLog {
 	l := newLeaseLog(t)
 	l.index++
@@ -32,7 +33,8 @@ func differs(r kv.Range) kv.Compare {
 
 func repeat[T any](n int, v T) []T { return slices.Repeat([]T{v}, n) }
 
-// TestTxnReadLimit checks that a transaction that reads too much fails from format 4 on, and has no effect.
+// TestTxnReadLimit checks that a transaction that reads too much fails from format 4 on, and has no
+// effect.
 func TestTxnReadLimit(t *testing.T) {
 	one, ten := differs(kv.Key("k/00")), differs(kv.Prefix("k/0"))
 	count := kv.Op{Kind: kv.OpGet, Range: kv.Prefix("k/"), CountOnly: true}
@@ -75,7 +77,8 @@ func TestTxnReadLimit(t *testing.T) {
 	}
 }
 
-// TestRoomForReads repeats operations that read much and return nothing, in one batch and in the batches of one entry.
+// TestRoomForReads repeats operations that read much and return nothing, in one batch and in the
+// batches of one entry.
 func TestRoomForReads(t *testing.T) {
 	for name, c := range map[string]struct {
 		op     *command.Op
@@ -128,7 +131,8 @@ func TestRoomForReads(t *testing.T) {
 	}
 }
 
-// TestLimitedGetAfterSets checks that a get with a limit does not copy all keys that the open batch has changed.
+// TestLimitedGetAfterSets checks that a get with a limit does not copy all keys that the open batch
+// has changed.
 func TestLimitedGetAfterSets(t *testing.T) {
 	sweep.Alone(t, "counts the allocations of the whole process")
 	const n = 500
@@ -147,8 +151,8 @@ func TestLimitedGetAfterSets(t *testing.T) {
 	}
 }
 
-// TestReadsDoNotDependOnGrouping applies a change and conflicting transactions in one call and in two. In one call, the
-// change is still in the open batch.
+// TestReadsDoNotDependOnGrouping applies a change and conflicting transactions in one call and in
+// two. In one call, the change is still in the open batch.
 func TestReadsDoNotDependOnGrouping(t *testing.T) {
 	conflicts := txnOp(kv.Txn{If: []kv.Compare{kv.Unchanged(kv.Prefix("p"), 1)}, Else: []kv.Op{kv.SetOp("else", nil)}})
 	var states []State

@@ -14,10 +14,10 @@ import (
 
 // This file lets callers ask the janitor to remove history and to free disk space.
 
-// Reclaim frees disk space until at most 1/part of the state is garbage. The store does this by itself for
-// a part of 2, so Reclaim is needed only if space is short. If part is 0, Reclaim removes all compacted
-// history, and also waits for the files to be deleted. If there is too little room for the copies that this takes, the
-// error says why.
+// Reclaim frees disk space until at most 1/part of the state is garbage. The store does this by
+// itself for a part of 2, so Reclaim is needed only if space is short. If part is 0, Reclaim
+// removes all compacted history, and also waits for the files to be deleted. If there is too little
+// room for the copies that this takes, the error says why.
 func (s *Store) Reclaim(ctx context.Context, part int) error {
 	return s.janitor.ask(ctx, func(ctx context.Context, e *database) error { return e.index.Reclaim(ctx, part) })
 }
@@ -36,8 +36,9 @@ func (s *Store) Swept() kv.Revision {
 	return 0
 }
 
-// SetRoom tells the store by how many bytes its files can grow before writes must be refused. Moving values into key order
-// needs some space for a while, and waits if there is too little. Without a call, there is no limit.
+// SetRoom tells the store by how many bytes its files can grow before writes must be refused.
+// Moving values into key order needs some space for a while, and waits if there is too little.
+// Without a call, there is no limit.
 //
 // Deprecated: only replkv itself needs it.
 func (s *Store) SetRoom(bytes int64) {

@@ -35,7 +35,8 @@ func applyAndRecord(t *testing.T, s *Store, e Entry) recordedEntry {
 
 // TestRecordedLog replays a log that release 6bd86ab has applied. It has random operations of all
 // kinds, retries, changes of members, sessions that expire, and what format 2 treats differently:
-// long leases and removals. Never record it again: in format 1, every release must compute the same.
+// long leases and removals. Never record it again: in format 1, every release must compute the
+// same.
 func TestRecordedLog(t *testing.T) {
 	file, err := os.ReadFile("testdata/format1-log.json.gz")
 	if err != nil {

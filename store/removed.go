@@ -12,7 +12,8 @@ const removedVersion = 1
 func removedKey(id string) []byte { return append([]byte{row.SpaceRemoved}, id...) }
 
 // Removed reports whether the member with this ID was removed and has not been added again. The
-// state remembers only removals in format 2 or later, and from format 3 on only those that bar the member.
+// state remembers only removals in format 2 or later, and from format 3 on only those that bar the
+// member.
 //
 // Deprecated: only replkv itself needs it.
 func (s *Store) Removed(id string) (bool, error) {
@@ -21,8 +22,8 @@ func (s *Store) Removed(id string) (bool, error) {
 	return index > 0 && m.Added == 0, err
 }
 
-// RemovedAt returns the index of the log entry that last barred a member, or 0. The directories that had the ID
-// before that entry must stay out.
+// RemovedAt returns the index of the log entry that last barred a member, or 0. The directories
+// that had the ID before that entry must stay out.
 //
 // Deprecated: only replkv itself needs it.
 func (s *Store) RemovedAt(id string) (index uint64, err error) {
@@ -43,8 +44,8 @@ func (s *Store) RemovedAt(id string) (index uint64, err error) {
 	return v[0], nil
 }
 
-// bar records that a member is about to be removed for good. Members that merely fall silent leave no row, so that
-// replicas with ever new names do not make the state grow.
+// bar records that a member is about to be removed for good. Members that merely fall silent leave
+// no row, so that replicas with ever new names do not make the state grow.
 func (a *applier) bar(op *command.Op) (command.OpStatus, error) {
 	if a.members[string(op.Member)].Added == 0 {
 		return command.Invalid, nil
@@ -74,6 +75,7 @@ func (a *applier) noteAdded(id string) error {
 	return a.batch.Delete(removedKey(id), nil)
 }
 
-// remembersRemoved reports whether configurations change the rows of removed members. Under the rules of format 0
-// they do not, because the rows would depend on the index at which a member was converted.
+// remembersRemoved reports whether configurations change the rows of removed members. Under the
+// rules of format 0 they do not, because the rows would depend on the index at which a member was
+// converted.
 func (a *applier) remembersRemoved() bool { return a.st.Format() == command.Format2 && !a.st.oldRules }

@@ -10,9 +10,9 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// Replace closes fresh, and moves its state here. Unlike Install, it accepts a state at the applied index,
-// so it can replace a damaged or refused one. Both stores must be on the same file system. If Replace fails,
-// the live state has not changed, unless the store has reported a fatal error.
+// Replace closes fresh, and moves its state here. Unlike Install, it accepts a state at the applied
+// index, so it can replace a damaged or refused one. Both stores must be on the same file system.
+// If Replace fails, the live state has not changed, unless the store has reported a fatal error.
 //
 // Deprecated: only replkv itself needs it.
 func (s *Store) Replace(fresh *Store) error {
@@ -30,8 +30,8 @@ func (s *Store) Replace(fresh *Store) error {
 	return s.swap(in, func(pebble.Reader, State) error { return nil }) // the live state may be wrong
 }
 
-// CopyTo creates a store with the same state in dir, which must not exist. It works on a refused state, too.
-// The copy shares its files with the original, as a Checkpoint does.
+// CopyTo creates a store with the same state in dir, which must not exist. It works on a refused
+// state, too. The copy shares its files with the original, as a Checkpoint does.
 //
 // Deprecated: replkv keeps a replaced state by renaming it.
 func (s *Store) CopyTo(dir string) error {

@@ -27,7 +27,8 @@ func sizeOnDisk(t *testing.T, s *Store) int64 {
 	return size
 }
 
-// TestGatheringEnds writes history that is kept, with a flush after each part, and checks that an idle store stops writing.
+// TestGatheringEnds writes history that is kept, with a flush after each part, and checks that an
+// idle store stops writing.
 func TestGatheringEnds(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()
@@ -73,8 +74,8 @@ func TestGatheringEnds(t *testing.T) {
 	}
 }
 
-// TestFewWritesDoNotRereadRun replaces a few small values in each round. One large value among them must not make
-// the collector read their whole run each time.
+// TestFewWritesDoNotRereadRun replaces a few small values in each round. One large value among them
+// must not make the collector read their whole run each time.
 func TestFewWritesDoNotRereadRun(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()
@@ -112,8 +113,8 @@ func TestFewWritesDoNotRereadRun(t *testing.T) {
 	}
 }
 
-// TestOptionalWorkStaysInRoom lets the janitor work while a view has a snapshot, so that copies free nothing. The room is
-// measured each second, as the quota does.
+// TestOptionalWorkStaysInRoom lets the janitor work while a view has a snapshot, so that copies
+// free nothing. The room is measured each second, as the quota does.
 func TestOptionalWorkStaysInRoom(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()
@@ -172,7 +173,8 @@ func TestOptionalWorkStaysInRoom(t *testing.T) {
 	}
 }
 
-// removeOnly removes the compacted history, which gives older views a snapshot, and collects nothing.
+// removeOnly removes the compacted history, which gives older views a snapshot, and collects
+// nothing.
 func removeOnly(ctx context.Context, e *database) error {
 	_, err := e.index.Remove(ctx, e.index.Compacted(), true)
 	return err

@@ -29,7 +29,8 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// arrangeSteps settles the compacted history, and takes at most so many steps toward key order. It calls after after each.
+// arrangeSteps settles the compacted history, and takes at most so many steps toward key order. It
+// calls after after each.
 func arrangeSteps(ctx context.Context, x *index.Index, steps int, after func() error) error {
 	_, err := x.Remove(ctx, x.Compacted(), true)
 	for more := true; more && err == nil && steps > 0; steps-- {
@@ -73,7 +74,8 @@ func unlisted(t *testing.T, s *Store) (n int) {
 	return n
 }
 
-// newStock returns a shop of format 4 that has runs with garbage, and changes that are ready to move.
+// newStock returns a shop of format 4 that has runs with garbage, and changes that are ready to
+// move.
 func newStock(t *testing.T, o Options) *shop {
 	s := newShop(t, o)
 	raiseTo(t, s.s, &s.index, command.Format4)
@@ -175,7 +177,8 @@ func TestRunsAgainArranging(t *testing.T) {
 	}
 }
 
-// TestCrashPointsOfArranging crashes after the disk operations of moves and merges. Each of their commits gets its own flush.
+// TestCrashPointsOfArranging crashes after the disk operations of moves and merges. Each of their
+// commits gets its own flush.
 func TestCrashPointsOfArranging(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()
@@ -253,7 +256,8 @@ func TestWritesDuringMerge(t *testing.T) {
 	}
 }
 
-// TestReadersDuringArranging reads from the files while the changes move below the readers, also through an old snapshot.
+// TestReadersDuringArranging reads from the files while the changes move below the readers, also
+// through an old snapshot.
 func TestReadersDuringArranging(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()
@@ -323,7 +327,8 @@ func TestMergeAfterLoss(t *testing.T) {
 	s.wantTidy("after the key was set again")
 }
 
-// TestLostLayoutIsRefused checks that runs are not taken for garbage if the row that lists them is missing.
+// TestLostLayoutIsRefused checks that runs are not taken for garbage if the row that lists them is
+// missing.
 func TestLostLayoutIsRefused(t *testing.T) {
 	s := newStock(t, Options{FS: disk.NewMem(), SmallPieces: true})
 	if err := errors.Join(s.s.eng.Load().DB.Delete(row.LayoutKey, pebble.NoSync), s.s.Close()); err != nil {
@@ -409,8 +414,8 @@ func TestWhatMoves(t *testing.T) {
 	}
 }
 
-// TestJudgingReadsNoHistory checks that the janitor leaves busy keys in place without reading their newer versions, which
-// would fill the block cache.
+// TestJudgingReadsNoHistory checks that the janitor leaves busy keys in place without reading their
+// newer versions, which would fill the block cache.
 func TestJudgingReadsNoHistory(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()

@@ -13,17 +13,20 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// This file reads a page of a range. Its values may lie in several runs, and the others lie in the order of their revisions, so
-// that each can take two reads from the disk. A scan collects several values that are not in memory, reads them in the order
-// in which they lie, and lets the reads overlap if the disk is slow.
+// This file reads a page of a range. Its values may lie in several runs, and the others lie in the
+// order of their revisions, so that each can take two reads from the disk. A scan collects several
+// values that are not in memory, reads them in the order in which they lie, and lets the reads
+// overlap if the disk is slow.
 
 const (
 	// mostMissing is how many values a scan reads together.
 	mostMissing = 64
-	// firstItems is the most items that a page has room for at first. A short range may have a high limit.
+	// firstItems is the most items that a page has room for at first. A short range may have a high
+	// limit.
 	firstItems = 128
-	// scanReaders is how many goroutines share them if a value has taken longer than slowValue, and so has probably come
-	// from the disk. Otherwise, starting them would take longer than the reads.
+	// scanReaders is how many goroutines share them if a value has taken longer than slowValue, and
+	// so has probably come from the disk. Otherwise, starting them would take longer than the
+	// reads.
 	scanReaders = 8
 	slowValue   = 50 * time.Microsecond
 )
@@ -131,8 +134,8 @@ func (g *pager) full() bool {
 // overflows reports whether the values that have been read fill the page.
 func (g *pager) overflows() bool { return g.MaxBytes > 0 && g.size+int(g.pending.Load()) >= g.MaxBytes }
 
-// due reports whether the missing values should be read. It assumes that they are as large as the earlier ones, so that
-// few are read that do not fit into the page.
+// due reports whether the missing values should be read. It assumes that they are as large as the
+// earlier ones, so that few are read that do not fit into the page.
 func (g *pager) due() bool {
 	return len(g.missing) == 0 || len(g.missing) == mostMissing || g.overflows() ||
 		g.sized == 0 || (g.MaxBytes > 0 && g.size+(len(g.items)-g.sized)*(g.size/g.sized) >= g.MaxBytes)

@@ -67,7 +67,8 @@ func TestScanFillsOnlyFreeCache(t *testing.T) {
 	})
 }
 
-// TestPagesOfUnevenValues checks that a page ends at the same item whether or not its values are in memory.
+// TestPagesOfUnevenValues checks that a page ends at the same item whether or not its values are in
+// memory.
 func TestPagesOfUnevenValues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		size := func(key int) int { return []int{0, 3, 200, 9000}[key/25%4] }

@@ -6,12 +6,14 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// Scrub verifies the checksums in the tables, value files and manifest of the state. If a file is damaged or missing,
-// or the disk reports that it has lost the data, Scrub returns kv.ErrCorrupt, and the store keeps running. Other
-// errors, such as a lack of permission, are not damage. Scrub calls progress with byte
-// counts before the first file and after each one, and ends if progress returns an error.
+// Scrub verifies the checksums in the tables, value files and manifest of the state. If a file is
+// damaged or missing, or the disk reports that it has lost the data, Scrub returns kv.ErrCorrupt,
+// and the store keeps running. Other errors, such as a lack of permission, are not damage. Scrub
+// calls progress with byte counts before the first file and after each one, and ends if progress
+// returns an error.
 //
-// If the known Damage is a missing value, Scrub also reads all items, because no checksum shows that damage.
+// If the known Damage is a missing value, Scrub also reads all items, because no checksum shows
+// that damage.
 //
 // Deprecated: only replkv itself needs it.
 func (s *Store) Scrub(progress func(done, total int64) error) error {
@@ -44,7 +46,8 @@ func (s *Store) Scrub(progress func(done, total int64) error) error {
 	}
 }
 
-// readItems reads the values of all items from the files, and calls progress with the size of each slice.
+// readItems reads the values of all items from the files, and calls progress with the size of each
+// slice.
 func (s *Store) readItems(progress func(bytes int64) error) error {
 	for from := ""; ; {
 		slice, err := s.HashSlice(0, from)

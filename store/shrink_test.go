@@ -9,8 +9,8 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// TestSmallBatchesAfterALargeOne checks that apply gives up the maps that a large batch has grown. The time
-// to clear a map, or to range over it, follows the most entries that it has ever had.
+// TestSmallBatchesAfterALargeOne checks that apply gives up the maps that a large batch has grown.
+// The time to clear a map, or to range over it, follows the most entries that it has ever had.
 func TestSmallBatchesAfterALargeOne(t *testing.T) {
 	l := memLoader(t, Options{})
 	set := func(i int) *command.Op {

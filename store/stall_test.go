@@ -15,9 +15,9 @@ import (
 	"github.com/replkv/replkv/store/disk/faultfs"
 )
 
-// TestStalledCallsReturn checks that the calls that are waiting in a write stall return if the flush
-// fails, and that no scan succeeds without the rows that could not be written. Reads that need no
-// rows do not wait.
+// TestStalledCallsReturn checks that the calls that are waiting in a write stall return if the
+// flush fails, and that no scan succeeds without the rows that could not be written. Reads that
+// need no rows do not wait.
 func TestStalledCallsReturn(t *testing.T) {
 	fs := faultfs.New(disk.NewMem())
 	s, err := Open("state", Options{FS: fs, MemTableBytes: 128 << 10})
@@ -97,8 +97,8 @@ func TestCompactionExceedsDiskQuota(t *testing.T) {
 		t.Fatal(err)
 	}
 	l, e := &loader{tb: t, s: s, index: 1}, s.eng.Load()
-	// The fault hits only once, because a compaction in the background may come first, and would then be
-	// retried for as long as it fails. Such a compaction may also leave nothing to write.
+	// The fault hits only once, because a compaction in the background may come first, and would
+	// then be retried for as long as it fails. Such a compaction may also leave nothing to write.
 	var hit atomic.Bool
 	once := func(o faultfs.Op) error {
 		if o.Is(faultfs.Create, ".sst") && !hit.Swap(true) {

@@ -28,7 +28,8 @@ func drainedQueues(t *testing.T) *loader {
 	return l
 }
 
-// TestSurveyJumpsOverGaps checks that a survey reads deleted keys only if that gives it a better filter.
+// TestSurveyJumpsOverGaps checks that a survey reads deleted keys only if that gives it a better
+// filter.
 func TestSurveyJumpsOverGaps(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -54,7 +55,8 @@ func TestSurveyJumpsOverGaps(t *testing.T) {
 	})
 }
 
-// TestGapReachesLowerBound checks that a scan for the head of a queue has nothing to read before the gap.
+// TestGapReachesLowerBound checks that a scan for the head of a queue has nothing to read before
+// the gap.
 func TestGapReachesLowerBound(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {

@@ -85,7 +85,8 @@ func streamWith(t *testing.T, rows ...[]byte) *unpacked {
 	return unpackStream(t, r)
 }
 
-// wantRefused checks that neither VerifyStream nor Restore accepts a stream whose checksums are right.
+// wantRefused checks that neither VerifyStream nor Restore accepts a stream whose checksums are
+// right.
 func wantRefused(t *testing.T, what string, u *unpacked, want error) {
 	t.Helper()
 	b := u.pack()

@@ -26,7 +26,8 @@ type View struct {
 // View opens a view of revision rev, or of the newest revision if rev is 0.
 func (s *Store) View(rev kv.Revision) (*View, error) { return s.view(rev, false) }
 
-// view is View. If history is true, the view can also read all changes that have not been compacted yet.
+// view is View. If history is true, the view can also read all changes that have not been compacted
+// yet.
 func (s *Store) view(rev kv.Revision, history bool) (*View, error) {
 	e, err := s.acquire()
 	if err != nil {

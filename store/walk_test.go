@@ -139,7 +139,8 @@ func (h *sparse) read(t *testing.T, s *Store, rng *rand.Rand, turns <-chan struc
 	}
 }
 
-// TestChangesOfKeys checks that a query for some keys returns what a query for all keys has for them.
+// TestChangesOfKeys checks that a query for some keys returns what a query for all keys has for
+// them.
 func TestChangesOfKeys(t *testing.T) {
 	seed := sweep.Seed()
 	t.Log("seed", seed)
@@ -161,8 +162,8 @@ func TestChangesOfKeys(t *testing.T) {
 	}
 }
 
-// overtaken runs a read-only transaction, and applies op after its view has opened, but before it has
-// read any range.
+// overtaken runs a read-only transaction, and applies op after its view has opened, but before it
+// has read any range.
 func overtaken(t *testing.T, l *loader, txn *kv.Txn, op *command.Op) kv.TxnResult {
 	x, done := l.s.eng.Load().index, make(chan kv.TxnResult)
 	unblock := x.TestHooks().BlockWalks()

@@ -14,8 +14,8 @@ import (
 	"github.com/replkv/replkv/internal/base/input"
 )
 
-// certificates parses all certificates in a file. Unlike the standard library, it does not skip invalid
-// ones, such as the last one in a truncated file.
+// certificates parses all certificates in a file. Unlike the standard library, it does not skip
+// invalid ones, such as the last one in a truncated file.
 func certificates(raw []byte) (out []*x509.Certificate, err error) {
 	blocks, err := input.Blocks(raw)
 	if err != nil {
@@ -69,7 +69,8 @@ func privateKey(raw []byte) (crypto.Signer, error) {
 	return nil, missing("private key", blocks)
 }
 
-// parseKey tries each encoding, because tools do not always name the right one. It returns nil if none fits.
+// parseKey tries each encoding, because tools do not always name the right one. It returns nil if
+// none fits.
 func parseKey(der []byte) crypto.Signer {
 	if key, err := x509.ParsePKCS8PrivateKey(der); err == nil {
 		signer, _ := key.(crypto.Signer)

@@ -47,9 +47,9 @@ type revocationList struct {
 
 var errNoList = errors.New("the file is not a revocation list in PEM or DER")
 
-// parseRevoked parses one revocation list in DER, or any number in PEM. It checks neither signatures
-// nor dates: the file is as trusted as the authorities beside it, and an outdated list still names
-// certificates that must be refused.
+// parseRevoked parses one revocation list in DER, or any number in PEM. It checks neither
+// signatures nor dates: the file is as trusted as the authorities beside it, and an outdated list
+// still names certificates that must be refused.
 func parseRevoked(raw []byte) (map[certificateID]bool, error) {
 	blocks, err := input.Blocks(raw)
 	if err != nil {

@@ -14,8 +14,9 @@ import (
 
 const farTrip = 20 * time.Millisecond
 
-// newFarPair returns a pair that has measured a round trip of farTrip. The follower has two entries,
-// and has received no request since. If before is not nil, the follower calls it for each append.
+// newFarPair returns a pair that has measured a round trip of farTrip. The follower has two
+// entries, and has received no request since. If before is not nil, the follower calls it for each
+// append.
 func newFarPair(t *testing.T, n *memnet.Network, before func(*raft.AppendEntriesRequest)) *aheadPair {
 	n.Delay("a", "b", farTrip/2)
 	n.Delay("b", "a", farTrip/2)
@@ -57,7 +58,8 @@ func (p *aheadPair) trickle(from, to uint64) {
 	}
 }
 
-// ask requests the entries from..to as raft would, and returns up to which one raft would count them.
+// ask requests the entries from..to as raft would, and returns up to which one raft would count
+// them.
 func (p *aheadPair) ask(from, to uint64) (matched uint64) {
 	p.Helper()
 	req := appendRequest("a", p.all[from-1:to])
@@ -231,8 +233,8 @@ func TestAppendsInFlightOutliveStream(t *testing.T) {
 	})
 }
 
-// TestCommitOutlastsNewStream commits an entry while nothing is known about the follower. raft has read the commit
-// index before that, and would not send the new one until its CommitTimeout.
+// TestCommitOutlastsNewStream commits an entry while nothing is known about the follower. raft has
+// read the commit index before that, and would not send the new one until its CommitTimeout.
 func TestCommitOutlastsNewStream(t *testing.T) {
 	a := newAhead(time.Hour, new(link))
 	a.late = time.AfterFunc(time.Hour, func() {})

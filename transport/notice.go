@@ -4,11 +4,11 @@ import "time"
 
 // This file tells the followers of each commit.
 
-// notice is the part of ahead that sends the commit index. The index travels with entries if it can,
-// and otherwise in an append of its own.
+// notice is the part of ahead that sends the commit index. The index travels with entries if it
+// can, and otherwise in an append of its own.
 //
-// Invariant: while told is below commit, either late runs, or the next response sends the notice. So a
-// notice may be combined with a later one, but is never lost.
+// Invariant: while told is below commit, either late runs, or the next response sends the notice.
+// So a notice may be combined with a later one, but is never lost.
 type notice struct {
 	commit uint64 // the leader's commit index
 	told   uint64 // the highest commit index that the follower has been sent, and can use
@@ -25,9 +25,9 @@ type notice struct {
 const commitDelay = time.Millisecond
 
 // SendCommit sends a new commit index to the followers, unless new entries will carry it soon (see
-// commitDelay). raft itself would wait for its CommitTimeout, which would delay watches and reads on
-// followers. SendCommit does not block. It has no effect unless this member was the leader in the
-// given term.
+// commitDelay). raft itself would wait for its CommitTimeout, which would delay watches and reads
+// on followers. SendCommit does not block. It has no effect unless this member was the leader in
+// the given term.
 func (t *Transport) SendCommit(index, term uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

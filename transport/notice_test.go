@@ -12,7 +12,8 @@ import (
 	"github.com/replkv/replkv/transport/memnet"
 )
 
-// TestNoticeDoesNotWaitForLaterCommit commits an entry after a near follower has acknowledged the next one.
+// TestNoticeDoesNotWaitForLaterCommit commits an entry after a near follower has acknowledged the
+// next one.
 func TestNoticeDoesNotWaitForLaterCommit(t *testing.T) {
 	bubble(t, func(t *testing.T, n *memnet.Network) {
 		var mu sync.Mutex
@@ -58,7 +59,8 @@ func TestOnlyTheSameProcessKeepsAcknowledgements(t *testing.T) {
 	}
 }
 
-// TestAppendWaitsForTheOldStream sends an entry while the follower still writes the one before, on a stream that has expired.
+// TestAppendWaitsForTheOldStream sends an entry while the follower still writes the one before, on
+// a stream that has expired.
 func TestAppendWaitsForTheOldStream(t *testing.T) {
 	for name, invalidate := range map[string]bool{"valid": false, "invalidated meanwhile": true} {
 		t.Run(name, func(t *testing.T) {

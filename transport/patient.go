@@ -8,10 +8,10 @@ import (
 	"google.golang.org/grpc/connectivity"
 )
 
-// An attempt to connect is repeated after connectTimeout, because TCP waits longer and longer for an
-// answer, which would delay the recovery from a partition. If Config.Dial or a handshake takes longer,
-// no such attempt can succeed. So once one has run out of time, the lane also gets a patient
-// connection, and uses whichever is ready first.
+// An attempt to connect is repeated after connectTimeout, because TCP waits longer and longer for
+// an answer, which would delay the recovery from a partition. If Config.Dial or a handshake takes
+// longer, no such attempt can succeed. So once one has run out of time, the lane also gets a
+// patient connection, and uses whichever is ready first.
 const (
 	connectTimeout        = 2 * time.Second
 	patientConnectTimeout = time.Minute

@@ -25,7 +25,8 @@ type Release struct {
 // maxVersionBytes limits the length of Release.Version.
 const maxVersionBytes = 128
 
-// encode returns "format;version", and ";lineage" unless that is zero. Later releases may append further fields.
+// encode returns "format;version", and ";lineage" unless that is zero. Later releases may append
+// further fields.
 func (r Release) encode(lineage [16]byte) string {
 	if lineage == [16]byte{} {
 		return fmt.Sprintf("%d;%s", r.Format, r.Version)

@@ -17,7 +17,8 @@ import (
 // errTooOld replaces UNIMPLEMENTED, which would otherwise count as an answer from the wrong server.
 var errTooOld = fmt.Errorf("%w: it runs a release that cannot compare or send its state", errors.ErrUnsupported)
 
-// Compare calls Config.Compare on a member. It returns errors.ErrUnsupported if that member has none.
+// Compare calls Config.Compare on a member. It returns errors.ErrUnsupported if that member has
+// none.
 //
 // Deprecated: only replkv itself needs it.
 func (t *Transport) Compare(ctx context.Context, id, addr string, req *peerpb.CompareRequest) (resp *peerpb.CompareResponse, err error) {
@@ -33,8 +34,8 @@ func (t *Transport) Compare(ctx context.Context, id, addr string, req *peerpb.Co
 	return resp, peerError(err)
 }
 
-// FetchState calls Config.SendState on a member, and passes what that writes to read. It fails if it makes no
-// progress for twice Timeouts.SnapshotStall.
+// FetchState calls Config.SendState on a member, and passes what that writes to read. It fails if
+// it makes no progress for twice Timeouts.SnapshotStall.
 //
 // Deprecated: only replkv itself needs it.
 func (t *Transport) FetchState(ctx context.Context, id, addr string, index uint64, read func(io.Reader) error) (err error) {

@@ -10,14 +10,15 @@ import (
 )
 
 const (
-	// sampleBytes is more than a network lets through in a burst, and less than gRPC's smallest window.
+	// sampleBytes is more than a network lets through in a burst, and less than gRPC's smallest
+	// window.
 	sampleBytes = 60 << 10
 	// sampleTimeout is how long the sample may take.
 	sampleTimeout = 8 * time.Second
 )
 
-// LinkSpeed estimates how many bytes per second reach a member, from how much longer a large request
-// takes than a small one. If the large one runs out of time, the result is an upper bound.
+// LinkSpeed estimates how many bytes per second reach a member, from how much longer a large
+// request takes than a small one. If the large one runs out of time, the result is an upper bound.
 //
 // Deprecated: only replkv itself needs it.
 func (t *Transport) LinkSpeed(ctx context.Context, id, addr string) (bytesPerSecond int64, err error) {
@@ -35,8 +36,8 @@ func (t *Transport) LinkSpeed(ctx context.Context, id, addr string) (bytesPerSec
 }
 
 // sample sends a request with this many bytes of padding, and returns how long it took. It uses the
-// connection for snapshots, so that it holds up no other requests. The answer to a request of sampleBytes has
-// packetBytes, so that it also shows whether large packets come back.
+// connection for snapshots, so that it holds up no other requests. The answer to a request of
+// sampleBytes has packetBytes, so that it also shows whether large packets come back.
 func (t *Transport) sample(ctx context.Context, id, addr string, bytes int, timeout time.Duration) (time.Duration, error) {
 	req := new(peerpb.ConfirmRequest)
 	req.ProtoReflect().SetUnknown(padOf(bytes))

@@ -79,8 +79,9 @@ func (v *vacancyPeers) addReport(asker string, resp *peerpb.ConfirmResponse) {
 	}
 }
 
-// Prepare opens the connection for entries early: when the leader says that it is stopping, and with the first request for a
-// pre-vote or a vote. With TLS, that saves up to three round trips after a change of leader.
+// Prepare opens the connection for entries early: when the leader says that it is stopping, and
+// with the first request for a pre-vote or a vote. With TLS, that saves up to three round trips
+// after a change of leader.
 func (v *vacancyPeers) Prepare(id string) {
 	p := v.t.known(id)
 	if p == nil {
@@ -107,8 +108,8 @@ func (v *vacancyPeers) Campaign(ctx context.Context, may func() bool) bool {
 	return false
 }
 
-// tryCampaign succeeds only while raft is idle. raft checks neither its term nor its role for a TimeoutNow, so one that
-// waited behind another candidate's request would spoil that election.
+// tryCampaign succeeds only while raft is idle. raft checks neither its term nor its role for a
+// TimeoutNow, so one that waited behind another candidate's request would spoil that election.
 func (v *vacancyPeers) tryCampaign(may func() bool) bool {
 	if !v.t.submitting.TryLock() {
 		return false

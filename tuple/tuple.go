@@ -4,8 +4,8 @@
 //	key := tuple.String(customer) + tuple.Time(placed) + tuple.Int(number)
 //
 // Such keys sort by their first element, then by their second, and so on. No element is a prefix of
-// another one, so kv.Prefix(tuple.String("ann")) selects the keys of "ann", but not those of "anna".
-// Among elements of different types, strings come first, then integers, then times.
+// another one, so kv.Prefix(tuple.String("ann")) selects the keys of "ann", but not those of
+// "anna". Among elements of different types, strings come first, then integers, then times.
 //
 // The encodings are binary, and will never change. The idea comes from the tuple layer of
 // FoundationDB, but the bytes are not compatible with it.
@@ -20,8 +20,8 @@ import (
 	"time"
 )
 
-// The first byte of an element is its tag. The tag of an integer is tagZero plus the number of bytes
-// that follow, or minus that number if the integer is negative.
+// The first byte of an element is its tag. The tag of an integer is tagZero plus the number of
+// bytes that follow, or minus that number if the integer is negative.
 const (
 	tagString = 0x02
 	tagZero   = 0x14
@@ -67,7 +67,8 @@ func Decode(key string) ([]any, error) {
 	var elements []any
 	for rest := key; rest != ""; {
 		element, encoded := first(rest)
-		// Comparing with the encoding refuses everything that is cut off or not in its shortest form.
+		// Comparing with the encoding refuses everything that is cut off or not in its shortest
+		// form.
 		if encoded == "" || !strings.HasPrefix(rest, encoded) {
 			return nil, fmt.Errorf("tuple: %.100q has no valid element at byte %d", key, len(key)-len(rest))
 		}

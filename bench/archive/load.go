@@ -24,7 +24,8 @@ func fill(ctx context.Context, db kv.KV, keys []string, value func(*rand.Rand) [
 	})
 }
 
-// measureLoad fills one empty cluster with Sets through package client, one with import, and one with copy.
+// measureLoad fills one empty cluster with Sets through package client, one with import, and one
+// with copy.
 func measureLoad(ctx context.Context, keys int) error {
 	work, err := os.MkdirTemp(*dir, "replkv-archive-")
 	if err != nil {
@@ -86,8 +87,8 @@ func measureLoad(ctx context.Context, keys int) error {
 	return nil
 }
 
-// runForPeak samples the peak of a command's memory. The figure of wait4 is of no use, because it includes
-// the memory that this process had when it started the command.
+// runForPeak samples the peak of a command's memory. The figure of wait4 is of no use, because it
+// includes the memory that this process had when it started the command.
 func runForPeak(cmd *exec.Cmd) (peakKB int64, err error) {
 	if err := cmd.Start(); err != nil {
 		return 0, err

@@ -1,4 +1,5 @@
-// Package archive measures what an archive costs, and how fast data comes back. bench/README.md describes it.
+// Package archive measures what an archive costs, and how fast data comes back. bench/README.md
+// describes it.
 package archive
 
 import (

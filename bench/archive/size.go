@@ -13,8 +13,9 @@ import (
 	"github.com/replkv/replkv/internal/upkeep/timeline"
 )
 
-// jsonRecords returns a source of orders of about 256 bytes, with random identifiers, times and amounts. They are
-// created in advance, and are so many that one hardly ever repeats within the window of the compression.
+// jsonRecords returns a source of orders of about 256 bytes, with random identifiers, times and
+// amounts. They are created in advance, and are so many that one hardly ever repeats within the
+// window of the compression.
 func jsonRecords() func(*rand.Rand) []byte {
 	rng, records := rand.New(rand.NewPCG(1, 2)), make([][]byte, 200_000)
 	states := []string{"created", "paid", "shipped", "returned"}

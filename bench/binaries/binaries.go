@@ -1,4 +1,5 @@
-// Package binaries builds the commands under cmd, so that a group can measure other systems without importing them.
+// Package binaries builds the commands under cmd, so that a group can measure other systems without
+// importing them.
 package binaries
 
 import (
@@ -9,8 +10,9 @@ import (
 	"time"
 )
 
-// Build builds the systems into the directory bin. library is "" or the absolute path of another checkout of replkv, for
-// which it uses a changed copy of go.mod. The working directory must be that of this module.
+// Build builds the systems into the directory bin. library is "" or the absolute path of another
+// checkout of replkv, for which it uses a changed copy of go.mod. The working directory must be
+// that of this module.
 func Build(ctx context.Context, bin string, systems []string, library string) error {
 	args := []string{"build", "-tags=sqlite", "-o", bin} // see cmd/sqlite/driver.go
 	if library != "" {

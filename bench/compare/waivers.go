@@ -2,8 +2,8 @@ package main
 
 import "github.com/replkv/replkv/bench/system"
 
-// A waiver lists the guarantees that a system does not claim to give. The checks still run and report what they see, and
-// each table names the waivers that matter for its workload.
+// A waiver lists the guarantees that a system does not claim to give. The checks still run and
+// report what they see, and each table names the waivers that matter for its workload.
 type waiver struct {
 	syncs  bool // it acknowledges writes that a majority has not synced
 	linear bool // its reads may be stale

@@ -7,8 +7,8 @@ import (
 	"github.com/replkv/replkv/bench/system"
 )
 
-// TestWaivers gives each system a write without a sync, and a stale read. Only those that waive a guarantee pass its
-// check, and the outcome still has the number.
+// TestWaivers gives each system a write without a sync, and a stale read. Only those that waive a
+// guarantee pass its check, and the outcome still has the number.
 func TestWaivers(t *testing.T) {
 	stale := system.LinearCheck{Writes: 1000, Reads: []int64{1000}, Stale: 7}
 	for _, name := range systems {

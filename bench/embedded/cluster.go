@@ -1,5 +1,5 @@
-// Package embedded runs three members of replkv in this process, for benchmarks that need more than the
-// operations that all systems have.
+// Package embedded runs three members of replkv in this process, for benchmarks that need more than
+// the operations that all systems have.
 package embedded
 
 import (
@@ -25,8 +25,8 @@ type Cluster struct {
 	Client   *client.Client // connected to Endpoint
 }
 
-// Run calls fn with a new cluster on TCP and in a directory below cfg.Dir, and removes it afterwards. It
-// fills in the fields of cfg that describe the members.
+// Run calls fn with a new cluster on TCP and in a directory below cfg.Dir, and removes it
+// afterwards. It fills in the fields of cfg that describe the members.
 func Run(ctx context.Context, cfg replkv.Config, fn func(context.Context, *Cluster) error) error {
 	data, err := os.MkdirTemp(cfg.Dir, "replkv-bench-")
 	if err != nil {

@@ -16,7 +16,8 @@ import (
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 
-// cluster is three processes of one system. After an error, which is the cause of ctx, all answers are empty.
+// cluster is three processes of one system. After an error, which is the cause of ctx, all answers
+// are empty.
 type cluster struct {
 	ctx       context.Context
 	fail      context.CancelCauseFunc

@@ -1,5 +1,5 @@
-// Package guest measures what a store costs in a server with a light load: round trips, failover, a busy
-// application, and being idle. Each member is a process of a command under cmd.
+// Package guest measures what a store costs in a server with a light load: round trips, failover, a
+// busy application, and being idle. Each member is a process of a command under cmd.
 //
 //	go -C bench run . guest -rtt 2ms calls failover
 package guest
@@ -21,7 +21,8 @@ import (
 
 var parts = map[string]struct {
 	run func(*cluster, report)
-	// A delayed part mostly waits, so it runs for all systems at once. The others use the plain network and disk.
+	// A delayed part mostly waits, so it runs for all systems at once. The others use the plain
+	// network and disk.
 	delayed bool
 }{"calls": {calls, true}, "failover": {failover, true}, "busy": {busy, true}, "idle": {idle, false}, "rates": {rates, false}}
 

@@ -57,7 +57,8 @@ type answer struct {
 // Requested reports whether the command line is "guest".
 func Requested() bool { return len(os.Args) == 2 && os.Args[1] == "guest" }
 
-// Serve is the main function of a member's process. It reads a Place and then orders, and answers each order.
+// Serve is the main function of a member's process. It reads a Place and then orders, and answers
+// each order.
 func Serve(open func(Place) (Member, error)) {
 	in, out := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
 	var place Place
@@ -85,7 +86,8 @@ func Serve(open func(Place) (Member, error)) {
 	}
 }
 
-// keepProcessor sleeps without telling Go's scheduler. So three busy members fit on a machine with two cores.
+// keepProcessor sleeps without telling Go's scheduler. So three busy members fit on a machine with
+// two cores.
 //
 //go:noinline
 func keepProcessor() {

@@ -114,10 +114,12 @@ func (o *options) measureMember(ctx context.Context, db *replkv.DB, name string)
 	return err
 }
 
-// calm is how long a member must write next to nothing before moving counts as ended. It looks for work every 20 s.
+// calm is how long a member must write next to nothing before moving counts as ended. It looks for
+// work every 20 s.
 const calm = 45 * time.Second
 
-// moveMember compacts the history, waits until the values have moved into key order, and measures the reads again.
+// moveMember compacts the history, waits until the values have moved into key order, and measures
+// the reads again.
 func moveMember(o *options) (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()

@@ -9,8 +9,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/bloom"
 )
 
-// usePebble measures the reference. It is Pebble's best case: the keys are loaded in order, so each is in one table, next
-// to its value.
+// usePebble measures the reference. It is Pebble's best case: the keys are loaded in order, so each
+// is in one table, next to its value.
 func usePebble(o *options) (err error) {
 	opts := &pebble.Options{DisableWAL: true, CacheSize: int64(o.cache), MemTableSize: 64 << 20, MaxOpenFiles: 10_000, Logger: quiet{pebble.DefaultLogger}}
 	opts.Levels[0].FilterPolicy = bloom.FilterPolicy(10)

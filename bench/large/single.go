@@ -20,8 +20,9 @@ var steps = []struct {
 	run  func(*options) error
 }{{"load", loadMember}, {"use", useMember}, {"move", moveMember}, {"pebble", usePebble}}
 
-// single measures one member whose state is much larger than its cache, and then a plain Pebble with the same
-// data and memory. Each step has its own process, and the first one ends like a crash.
+// single measures one member whose state is much larger than its cache, and then a plain Pebble
+// with the same data and memory. Each step has its own process, and the first one ends like a
+// crash.
 func single(o *options) (err error) {
 	for _, s := range steps {
 		if s.name == "pebble" {
@@ -67,7 +68,8 @@ func (o *options) measure(name string, callers int, op func(*rand.Rand) error) e
 	return nil
 }
 
-// measureReads measures a store. get returns the value of a key, and scan reads scanKeys items from a key on.
+// measureReads measures a store. get returns the value of a key, and scan reads scanKeys items from
+// a key on.
 func (o *options) measureReads(store string, get func(key string) ([]byte, error), scan func(from string) error) error {
 	err := o.measure(store+": random Get", readers, func(rng *rand.Rand) error {
 		i := rng.IntN(o.keys())

@@ -24,7 +24,8 @@ func (m *childMember) Register(flags *flag.FlagSet) {
 	flags.StringVar(&m.Table, "member-table", "", "internal: id=addr of the founders")
 }
 
-// Start runs the member. The child gets all arguments of this process, which must end with flags, and then extra.
+// Start runs the member. The child gets all arguments of this process, which must end with flags,
+// and then extra.
 func (m childMember) Start(extra ...string) (*process.Process, error) {
 	self, err := os.Executable()
 	if err != nil {

@@ -6,7 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A Cost is what the process has spent. Unlike a Measure, it is precise enough for a millisecond of work.
+// A Cost is what the process has spent. Unlike a Measure, it is precise enough for a millisecond of
+// work.
 type Cost struct {
 	CPU     time.Duration
 	Reads   int64 // system calls

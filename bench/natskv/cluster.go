@@ -206,7 +206,8 @@ func (c *cluster) Close() error {
 	return nil
 }
 
-// bucket implements system.KV. Any replica may answer a Get from its own state, so the value can be stale.
+// bucket implements system.KV. Any replica may answer a Get from its own state, so the value can be
+// stale.
 type bucket struct{ kv jetstream.KeyValue }
 
 func (b bucket) Set(ctx context.Context, key string, value []byte) error {

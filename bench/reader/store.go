@@ -1,5 +1,5 @@
-// Package reader is the side of the group reads that runs in a system's process. It opens one store, executes the group's
-// requests, checks their results, and answers with what they have cost.
+// Package reader is the side of the group reads that runs in a system's process. It opens one
+// store, executes the group's requests, checks their results, and answers with what they have cost.
 package reader
 
 import "context"
@@ -19,8 +19,8 @@ type Store interface {
 	// Load writes all keys, in the order of their numbers.
 	Load(ctx context.Context, d Data) error
 	Get(ctx context.Context, key string) ([]byte, error)
-	// Range executes Scan, Reverse, Keys or Count for the keys from from up to to, and returns their number. It calls
-	// visit with each value, if op reads values.
+	// Range executes Scan, Reverse, Keys or Count for the keys from from up to to, and returns
+	// their number. It calls visit with each value, if op reads values.
 	Range(ctx context.Context, op Op, from, to string, visit func(value []byte)) (int, error)
 	Close() error
 }

@@ -13,14 +13,16 @@ import (
 	"github.com/replkv/replkv/bench/reader"
 )
 
-// A store is at rest once it has used less than this in each of restSeconds. One that gets no CPU time still writes.
+// A store is at rest once it has used less than this in each of restSeconds. One that gets no CPU
+// time still writes.
 const (
 	restCPU     = 30 * time.Millisecond
 	restWritten = 64 << 10
 	restSeconds = 5
 )
 
-// These files in a store's directory say which steps an earlier run has completed, and with which data.
+// These files in a store's directory say which steps an earlier run has completed, and with which
+// data.
 const (
 	loadedMark = "loaded"
 	restedMark = "rested"
@@ -33,7 +35,8 @@ type filling struct {
 	until time.Time
 }
 
-// fill fills the stores, unless an earlier run has, and prints what that has cost. They rest at the same time.
+// fill fills the stores, unless an earlier run has, and prints what that has cost. They rest at the
+// same time.
 func (o *options) fill(ctx context.Context, all []*process) error {
 	var started []filling
 	for _, p := range all {

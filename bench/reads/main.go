@@ -1,6 +1,7 @@
-// Package reads compares the CPU time of the reads of ranges that the group single leaves out, in replkv, plain Pebble and
-// embedded etcd. Each store has one member, a process of its own (see package reader), and the same keys. The stores are
-// filled, left alone, restarted, and then take turns.
+// Package reads compares the CPU time of the reads of ranges that the group single leaves out, in
+// replkv, plain Pebble and embedded etcd. Each store has one member, a process of its own (see
+// package reader), and the same keys. The stores are filled, left alone, restarted, and then take
+// turns.
 //
 //	go -C bench run . reads -caches 256
 //	go -C bench run . reads -systems replkv,old=/src/old -only Scan

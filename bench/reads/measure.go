@@ -31,8 +31,8 @@ var kinds = []kind{
 	{"Count 10,000", reader.Count, longRead, 2},
 }
 
-// places chooses keys that have probably not been read yet. Short reads are spread over the lower half of the keys, and
-// long ones follow each other in the upper half.
+// places chooses keys that have probably not been read yet. Short reads are spread over the lower
+// half of the keys, and long ones follow each other in the upper half.
 type places struct {
 	rng             *rand.Rand
 	half            int

@@ -46,7 +46,8 @@ func (c *cell) over(other *cell) float64 {
 	return load.Median(ratios)
 }
 
-// print prints the medians, and compares each replkv with each store that follows it or is another system.
+// print prints the medians, and compares each replkv with each store that follows it or is another
+// system.
 func (t *table) print(w io.Writer, all []*process) error {
 	var pairs [][2]string
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

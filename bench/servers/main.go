@@ -36,7 +36,8 @@ type pair[T any] [2]T
 // systems contains the packages of the servers, as module etcd sees them.
 var systems = pair[string]{"go.etcd.io/etcd/server/v3", "./cmd/replkv-etcd"}
 
-// order returns the systems in the order of the nth round or turn, so that each begins equally often.
+// order returns the systems in the order of the nth round or turn, so that each begins equally
+// often.
 func order(n int) pair[int] { return pair[int]{n % 2, 1 - n%2} }
 
 // result contains what was measured for one system in one row.

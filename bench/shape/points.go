@@ -56,8 +56,8 @@ func grow(r *run) {
 	}
 }
 
-// counter changes one key with Set, with an atomic add, and with Update. It reports which part of the
-// calls the slowest member got, and checks the sum.
+// counter changes one key with Set, with an atomic add, and with Update. It reports which part of
+// the calls the slowest member got, and checks the sum.
 func counter(r *run) {
 	const key = "counter"
 	for _, c := range r.crowds() {

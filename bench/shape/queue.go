@@ -42,7 +42,8 @@ func queue(r *run) {
 }
 
 // rounds measures one caller that appends an item and removes the oldest one, which it finds with
-// the named operation. The items that have passed are always in the way. The queue is empty afterwards.
+// the named operation. The items that have passed are always in the way. The queue is empty
+// afterwards.
 func (r *run) rounds(name string, l *line) load.Measure {
 	s, prefix := r.leader, l.name+"/"
 	if name == "lock" {

@@ -9,7 +9,8 @@ import (
 )
 
 // space reports the size of the files: of an empty store, with -keys keys, and in six steps during
-// -duration after all keys were deleted and the history was compacted. Nothing is written meanwhile.
+// -duration after all keys were deleted and the history was compacted. Nothing is written
+// meanwhile.
 func space(r *run) {
 	show := func(when string, full float64) float64 {
 		state, log, ballast := diskMB(r.dir)

@@ -32,9 +32,11 @@ type Store interface {
 	// SetAndFirst is a Set and a First in one transaction.
 	SetAndFirst(ctx context.Context, key string, value []byte, prefix string) (string, error)
 	Count(ctx context.Context, prefix string) (int64, error)
-	// Watch calls fn with the value of each event with a prefix after a revision, until it returns false.
+	// Watch calls fn with the value of each event with a prefix after a revision, until it returns
+	// false.
 	Watch(ctx context.Context, prefix string, after int64, fn func(value []byte) bool) error
-	// Mutex opens a session. cycle takes and releases a lock, whose keys begin with name and a slash.
+	// Mutex opens a session. cycle takes and releases a lock, whose keys begin with name and a
+	// slash.
 	Mutex(ctx context.Context, name string) (cycle func(context.Context) error, end func() error, err error)
 	Revision(ctx context.Context) (int64, error)
 	// Compact discards the history before a revision.

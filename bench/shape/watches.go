@@ -14,8 +14,8 @@ import (
 
 func once([]byte) bool { return false }
 
-// catchup lets -callers watches of narrow prefixes resume at the same time. Each finds its only event
-// behind -keys unrelated changes.
+// catchup lets -callers watches of narrow prefixes resume at the same time. Each finds its only
+// event behind -keys unrelated changes.
 func catchup(r *run) {
 	const prefixes = 1000
 	prefix := func(i int) string { return fmt.Sprintf("w/%d/", i%prefixes) }
@@ -37,8 +37,8 @@ func catchup(r *run) {
 	}
 }
 
-// watches lets 64 callers set -keys keys: without watches, with a watch of a prefix for each key, and
-// while up to 200 other watches begin and end each second.
+// watches lets 64 callers set -keys keys: without watches, with a watch of a prefix for each key,
+// and while up to 200 other watches begin and end each second.
 func watches(r *run) {
 	var delays latencies
 	var sent, received atomic.Int64

@@ -8,8 +8,8 @@ import (
 	"github.com/replkv/replkv/bench/load"
 )
 
-// ycsb runs three of YCSB's core workloads. A sets half of the time, B 5% of the time, and F updates
-// half of the time. The other calls are Gets. A few keys get most of the calls.
+// ycsb runs three of YCSB's core workloads. A sets half of the time, B 5% of the time, and F
+// updates half of the time. The other calls are Gets. A few keys get most of the calls.
 func ycsb(r *run) {
 	r.fill(r.keys, uuid)
 	rank := zipfian(r.keys)

@@ -47,7 +47,8 @@ type result struct {
 // Requested reports whether the group has started this process.
 func Requested() bool { return len(os.Args) == 3 && os.Args[1] == argument }
 
-// Serve is the main function of a system's binary if Requested is true. It prints its results as JSON.
+// Serve is the main function of a system's binary if Requested is true. It prints its results as
+// JSON.
 func Serve(open Open) {
 	var o order
 	var results []result
@@ -159,7 +160,8 @@ func (t *trial) hasTime(n int, began time.Time) bool {
 	return n%64 != 1 || time.Since(began) < t.RowTime
 }
 
-// repeat calls op at most calls times, until the time for a row is over. It records the microseconds of CPU time for a call.
+// repeat calls op at most calls times, until the time for a row is over. It records the
+// microseconds of CPU time for a call.
 func (t *trial) repeat(row string, calls int, op func(i int)) {
 	before := load.Spent()
 	began := time.Now()

@@ -1,5 +1,6 @@
-// Package single compares one replkv store with other embedded stores. Every commit is durable, and every read returns
-// copies that belong to the caller. Each phase of each store runs in a process of its own, and the stores take turns.
+// Package single compares one replkv store with other embedded stores. Every commit is durable, and
+// every read returns copies that belong to the caller. Each phase of each store runs in a process
+// of its own, and the stores take turns.
 //
 //	go -C bench run . single
 //	go -C bench run . single -systems replkv,old=/src/old -keys 100000
@@ -21,7 +22,8 @@ type Visit func(key string, value []byte)
 // and Scan must be safe for concurrent use.
 type Store interface {
 	Set(key string, value []byte) error
-	// Load writes many keys, and then brings the store into the state that it would reach over time.
+	// Load writes many keys, and then brings the store into the state that it would reach over
+	// time.
 	Load(items iter.Seq2[string, []byte]) error
 	Get(key string) ([]byte, error)
 	// View reads the keys in one transaction.

@@ -18,7 +18,8 @@ type Expiring interface {
 	SetTTL(key string, value []byte, ttl time.Duration) error
 }
 
-// Indexed is a Store with a table of users, which has a unique index of their emails and an index of their teams.
+// Indexed is a Store with a table of users, which has a unique index of their emails and an index
+// of their teams.
 type Indexed interface {
 	LoadUsers(users iter.Seq[User]) error
 	ByEmail(email string) (User, error)

@@ -62,8 +62,8 @@ func forward(from, to net.Conn, delay time.Duration) {
 	}
 }
 
-// deliver writes each packet when it is due, until an error occurs. It waits with a timerfd, because
-// an idle Go process rounds its timers up to a millisecond.
+// deliver writes each packet when it is due, until an error occurs. It waits with a timerfd,
+// because an idle Go process rounds its timers up to a millisecond.
 func deliver(wire <-chan packet, to io.Writer) {
 	fd, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_NONBLOCK)
 	if err != nil {

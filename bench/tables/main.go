@@ -1,5 +1,6 @@
-// Package tables measures bulk writes, tables with indexes and package queue on three members in one
-// process. It compares each with a simpler operation in interleaved rounds, and prints the medians.
+// Package tables measures bulk writes, tables with indexes and package queue on three members in
+// one process. It compares each with a simpler operation in interleaved rounds, and prints the
+// medians.
 //
 //	go -C bench run . tables [-rounds 3] [-n 20000] [bulk] [indexes] [queue] [growth]
 package tables

@@ -58,8 +58,8 @@ const notAFlag = "\x00"
 
 var negativeNumber = regexp.MustCompile(`^-[0-9]+$`)
 
-// protectNegatives marks the negative numbers among the arguments of "replkv add", which cobra would
-// take for flags.
+// protectNegatives marks the negative numbers among the arguments of "replkv add", which cobra
+// would take for flags.
 func protectNegatives(root *cobra.Command, args []string) []string {
 	if cmd, _, err := root.Find(args); err != nil || cmd.Name() != "add" || cmd.Parent() != root {
 		return args

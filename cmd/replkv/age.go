@@ -13,8 +13,9 @@ import (
 	"github.com/replkv/replkv/store"
 )
 
-// sealedBackup is an encrypted backup. It cannot be read back without the secret key, so its checksums are
-// verified on the way in, and the stored bytes are compared with those that were written.
+// sealedBackup is an encrypted backup. It cannot be read back without the secret key, so its
+// checksums are verified on the way in, and the stored bytes are compared with those that were
+// written.
 type sealedBackup struct {
 	cipher archive.Cipher
 	info   replkv.BackupInfo

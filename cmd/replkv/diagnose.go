@@ -42,7 +42,8 @@ func whatIsServed(ctx context.Context, addr string, conn *grpc.ClientConn) unser
 	return unserved{addr, !lacksService(err)}
 }
 
-// cannotConnect has the command's own words for an error about credentials, and keeps that error for the exit code.
+// cannotConnect has the command's own words for an error about credentials, and keeps that error
+// for the exit code.
 type cannotConnect struct {
 	text  string
 	cause error
@@ -51,14 +52,15 @@ type cannotConnect struct {
 func (e cannotConnect) Error() string { return e.text }
 func (e cannotConnect) Unwrap() error { return e.cause }
 
-// clientField is the setting that package client names in such errors. Users of the command do not have it.
+// clientField is the setting that package client names in such errors. Users of the command do not
+// have it.
 const clientField = "Config.TLS"
 
 // diagnoseTime limits how long a command that has failed asks the members for the reason.
 const diagnoseTime = 3 * time.Second
 
-// diagnose asks the members for what gRPC's error does not say: which services they have, or why they have
-// no leader.
+// diagnose asks the members for what gRPC's error does not say: which services they have, or why
+// they have no leader.
 func (c *connection) diagnose(ctx context.Context, err error) error {
 	unreached := errors.Is(err, kv.ErrNoLeader) && !errors.Is(err, kv.ErrPermissionDenied) &&
 		(errors.As(err, new(interface{ Permanent() bool })) || strings.Contains(err.Error(), clientField))

@@ -68,7 +68,8 @@ Keys with a lease also have "ttl", the seconds that are left, "wholeTtlMs", "lea
 	return cmd
 }
 
-// origin identifies the cluster whose leases an export refers to. It is "" for a caller that may not read the status.
+// origin identifies the cluster whose leases an export refers to. It is "" for a caller that may
+// not read the status.
 func (c *cluster) origin(ctx context.Context) string {
 	if r := c.rights(); r != nil && !r.Status { // the member would log a refusal
 		return ""

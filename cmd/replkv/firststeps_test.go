@@ -27,7 +27,8 @@ import (
 
 const asProgram = "REPLKV_TEST_AS_PROGRAM"
 
-// runIfProgram is the README's first program, with further settings in JSON. It counts its starts, and runs until it is killed.
+// runIfProgram is the README's first program, with further settings in JSON. It counts its starts,
+// and runs until it is killed.
 func runIfProgram() {
 	settings := os.Getenv(asProgram)
 	if settings == "" {

@@ -38,7 +38,8 @@ func (f waitFlag) Set(text string) error {
 	return err
 }
 
-// countVar adds a flag for a number that must not be negative. Unlike flags.IntVar, it does not read 010 as octal.
+// countVar adds a flag for a number that must not be negative. Unlike flags.IntVar, it does not
+// read 010 as octal.
 func countVar[T int | int64](flags *pflag.FlagSet, p *T, name string, value T, usage string) {
 	flags.Var(input.Count(p, value), name, usage)
 }
@@ -129,8 +130,8 @@ func (f addrFlag) Set(text string) (err error) {
 func (f addrFlag) String() string { return *f.addr }
 func (addrFlag) Type() string     { return "address" }
 
-// memberAddr reads a member's address from an argument. An invalid one stays as it is, so that the cluster
-// refuses it with its own rule.
+// memberAddr reads a member's address from an argument. An invalid one stays as it is, so that the
+// cluster refuses it with its own rule.
 func memberAddr(text string) string {
 	if addr, err := input.Addr(text); err == nil {
 		return addr

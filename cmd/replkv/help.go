@@ -55,7 +55,8 @@ func groupFlags(cmd *cobra.Command, groups []flagGroup) {
 	})
 }
 
-// nameArguments makes cmd and its subcommands say which arguments are missing. Their names are the words of Use in capitals.
+// nameArguments makes cmd and its subcommands say which arguments are missing. Their names are the
+// words of Use in capitals.
 func nameArguments(cmd *cobra.Command) {
 	for _, sub := range cmd.Commands() {
 		nameArguments(sub)

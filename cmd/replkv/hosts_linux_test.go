@@ -17,7 +17,8 @@ const (
 	theExample = "REPLKV_TEST_EXAMPLE" // the built program; set only inside the test's own network
 )
 
-// TestReadmeOnThreeHosts runs the cluster example of the README, unchanged, on hosts in network namespaces.
+// TestReadmeOnThreeHosts runs the cluster example of the README, unchanged, on hosts in network
+// namespaces.
 func TestReadmeOnThreeHosts(t *testing.T) {
 	example := os.Getenv(theExample)
 	if example == "" {

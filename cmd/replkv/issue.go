@@ -118,8 +118,9 @@ func (a *app) issueText(authorities *secret.Authorities, rights secret.Rights) e
 	return err
 }
 
-// issuePEM writes a credential for other gRPC libraries to dir. It replaces no file, because the directory may
-// hold other certificates with these common names. If it fails, it removes the files that it has written.
+// issuePEM writes a credential for other gRPC libraries to dir. It replaces no file, because the
+// directory may hold other certificates with these common names. If it fails, it removes the files
+// that it has written.
 func (a *app) issuePEM(authorities *secret.Authorities, rights secret.Rights, dir string) error {
 	c, err := authorities.IssuePEM(rights)
 	if err != nil {
@@ -150,7 +151,8 @@ func (a *app) issuePEM(authorities *secret.Authorities, rights secret.Rights, di
 	return err
 }
 
-// prefixes checks the values of --read or --write. An empty one is refused, because an unset variable would grant all keys.
+// prefixes checks the values of --read or --write. An empty one is refused, because an unset
+// variable would grant all keys.
 func prefixes(flag string, given []string, all bool) ([]string, error) {
 	for _, prefix := range given {
 		switch {

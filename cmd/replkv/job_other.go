@@ -11,7 +11,8 @@ import (
 // passedOn has the signals that a job gets, and says whether they ask it to end.
 var passedOn = map[os.Signal]bool{os.Interrupt: true, syscall.SIGTERM: true}
 
-// job is a running program. On these systems, it does not include the processes that the program starts.
+// job is a running program. On these systems, it does not include the processes that the program
+// starts.
 type job struct {
 	process *os.Process
 	exited  chan exit

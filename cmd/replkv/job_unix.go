@@ -60,7 +60,8 @@ func startJob(program *exec.Cmd, lock held) (*job, error) {
 	}
 	j := &job{exited: make(chan exit, 1), lock: lock, tty: openTTY(), watchdog: w}
 	program.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	// Other programs in a pipeline, such as a pager, may need the terminal. The job then gets it only when it asks.
+	// Other programs in a pipeline, such as a pager, may need the terminal. The job then gets it
+	// only when it asks.
 	interactive := terminal(os.Stdin) && terminal(program.Stdout) && j.tty.belongsTo(ownGroup())
 	if interactive {
 		program.SysProcAttr.Foreground, program.SysProcAttr.Ctty = true, int(j.tty)
@@ -83,7 +84,8 @@ func startJob(program *exec.Cmd, lock held) (*job, error) {
 	return j, nil
 }
 
-// wait waits for the end of the program. Meanwhile, it mediates between the job and the shell, which knows only replkv.
+// wait waits for the end of the program. Meanwhile, it mediates between the job and the shell,
+// which knows only replkv.
 func (j *job) wait(interactive bool) exit {
 	for {
 		var status syscall.WaitStatus
@@ -110,7 +112,8 @@ func (j *job) wait(interactive bool) exit {
 	}
 }
 
-// suspend stops replkv along with the job, so that the shell takes over. It returns when replkv is continued.
+// suspend stops replkv along with the job, so that the shell takes over. It returns when replkv is
+// continued.
 func (j *job) suspend() {
 	continued := make(chan os.Signal, 1)
 	signal.Notify(continued, syscall.SIGCONT)
@@ -119,7 +122,8 @@ func (j *job) suspend() {
 	j.watchdog.tell(noteUrgent) // the system continues the job if replkv dies
 	j.signal(syscall.SIGSTOP)   // nothing may run on while the lease is not renewed
 	j.takeTerminal()
-	// SIGTSTP would only be passed on. Unlike SIGSTOP, SIGTTIN is ignored if there is no shell that could continue replkv.
+	// SIGTSTP would only be passed on. Unlike SIGSTOP, SIGTTIN is ignored if there is no shell that
+	// could continue replkv.
 	whom := os.Getpid()
 	if j.tty.exists() {
 		whom = 0 // the shell waits for all of its job, which may be a script or a pipeline

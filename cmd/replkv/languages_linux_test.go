@@ -16,7 +16,8 @@ import (
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 
-// languagesTimeout is the limit for each wait of TestOtherLanguages. It must be enough on an overloaded machine.
+// languagesTimeout is the limit for each wait of TestOtherLanguages. It must be enough on an
+// overloaded machine.
 const languagesTimeout = 5 * time.Minute
 
 // languagesPage runs the commands of docs/other-languages.md in a copy of the files that they need.
@@ -33,7 +34,8 @@ func (p *languagesPage) must(err error) {
 	}
 }
 
-// block returns the first commands after a heading, except for the installation of the system's packages.
+// block returns the first commands after a heading, except for the installation of the system's
+// packages.
 func (p *languagesPage) block(heading string) []string {
 	p.Helper()
 	m := regexp.MustCompile("(?s)# " + regexp.QuoteMeta(heading) + "\n.*?```sh\n(.*?)\n```").FindStringSubmatch(p.text)
@@ -51,7 +53,8 @@ func (p *languagesPage) shell(lines ...string) *exec.Cmd {
 	return cmd
 }
 
-// run repeats commands until they succeed, because an overloaded cluster can be without a leader at any time.
+// run repeats commands until they succeed, because an overloaded cluster can be without a leader at
+// any time.
 func (p *languagesPage) run(lines ...string) string {
 	p.Helper()
 	for end := time.Now().Add(languagesTimeout); ; time.Sleep(500 * time.Millisecond) {
@@ -65,7 +68,8 @@ func (p *languagesPage) run(lines ...string) string {
 	}
 }
 
-// TestOtherLanguages follows the page with three members. While the examples watch, it makes each member the leader in turn, and kills it.
+// TestOtherLanguages follows the page with three members. While the examples watch, it makes each
+// member the leader in turn, and kills it.
 func TestOtherLanguages(t *testing.T) {
 	if os.Getenv("REPLKV_LANGUAGES") == "" {
 		t.Skip("run .ci/run languages, which installs what this test needs")

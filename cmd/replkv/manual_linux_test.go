@@ -16,7 +16,8 @@ import (
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 
-// manualLines returns the lines in the blocks of sh that call replkv, by page. The release tool's test follows the tutorial.
+// manualLines returns the lines in the blocks of sh that call replkv, by page. The release tool's
+// test follows the tutorial.
 func manualLines(t *testing.T) map[string][]string {
 	pages, _ := filepath.Glob("../../docs/*.md")
 	out := map[string][]string{}
@@ -61,7 +62,8 @@ func TestManualHasValidCommands(t *testing.T) {
 // needsOthers matches the lines that name a bucket, another machine, or certificates.
 var needsOthers = regexp.MustCompile(`s3://|\b10\.\d+\.|app\.internal|--ca |--etcd-user`)
 
-// TestManualsCommandsWork runs the other lines as they are printed, against a member on the default port.
+// TestManualsCommandsWork runs the other lines as they are printed, against a member on the default
+// port.
 func TestManualsCommandsWork(t *testing.T) {
 	const inside = "REPLKV_TEST_MANUAL"
 	if os.Getenv("REPLKV_TEST_HOSTS") == "" {

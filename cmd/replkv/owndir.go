@@ -21,12 +21,13 @@ import (
 // A member's default directory is named after its ID, and lies in defaultParent.
 const defaultParent, defaultID = "replkv-data", "1"
 
-// findOwnData is for a member without --id. Its ID follows from the host name or from other flags, and those can change
-// while its data stays.
+// findOwnData is for a member without --id. Its ID follows from the host name or from other flags,
+// and those can change while its data stays.
 func (m *member) findOwnData() error {
 	dir := cmp.Or(m.dir, filepath.Join(defaultParent, cmp.Or(m.id, defaultID)))
 	if owner := datadir.OwnerID(disk.Default, dir); owner != "" || m.dir != "" {
-		// A cluster's member must not start with the default address, because it would announce that to the others.
+		// A cluster's member must not start with the default address, because it would announce
+		// that to the others.
 		if m.id == "" && owner != "" && owner != defaultID && datadir.CheckSingle(dir) == nil {
 			m.id, m.dir = owner, dir
 		}
@@ -63,8 +64,8 @@ func hasMemberFiles(dir string) bool {
 	return slices.ContainsFunc(files, func(f os.DirEntry) bool { return datadir.IsMemberFile(f.Name()) })
 }
 
-// unusedDirs returns the default directories that are neither locked nor those of other listed members. fitting is the ID in
-// one that these flags could have created, or "".
+// unusedDirs returns the default directories that are neither locked nor those of other listed
+// members. fitting is the ID in one that these flags could have created, or "".
 func (m *member) unusedDirs() (dirs []string, fitting string, err error) {
 	entries, err := os.ReadDir(defaultParent)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -13,8 +13,8 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// readPeers interprets --peers. If the list contains this member, readPeers fills in m.id and m.addr from
-// it, and returns it as Config.Peers. Otherwise it returns the other founders.
+// readPeers interprets --peers. If the list contains this member, readPeers fills in m.id and
+// m.addr from it, and returns it as Config.Peers. Otherwise it returns the other founders.
 func (m *member) readPeers() (complete string, others []replkv.Member, err error) {
 	if len(m.peers) == 0 {
 		return "", nil, nil
@@ -28,7 +28,8 @@ func (m *member) readPeers() (complete string, others []replkv.Member, err error
 		addr = m.addr
 	}
 	listed := slices.ContainsFunc(list, func(x replkv.Member) bool { return x.ID == m.id || x.Addr == addr })
-	// Without --addr, this member is at the default address, where only members on this machine can reach it.
+	// Without --addr, this member is at the default address, where only members on this machine can
+	// reach it.
 	local := !slices.ContainsFunc(list, func(x replkv.Member) bool { return !loopback(hostOf(x.Addr)) })
 	if s, _ := m.secret(); !listed && (addr != "" || (local && s.text == "")) { // secure reports the error
 		return "", list, nil
@@ -57,7 +58,8 @@ func (m *member) ownerID() string {
 	return datadir.OwnerID(disk.Default, m.dir)
 }
 
-// beReplica fills in the ID and the address of a member with --voters and --join, as the library does.
+// beReplica fills in the ID and the address of a member with --voters and --join, as the library
+// does.
 func (m *member) beReplica() (err error) {
 	if m.id = cmp.Or(m.id, m.ownerID()); m.id == "" {
 		if m.id, err = peerlist.HostID(); err != nil {

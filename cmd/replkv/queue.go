@@ -29,8 +29,8 @@ func queueAt(db *cluster, prefix string) rawQueue {
 	return rawQueue{Store: db.Client, Prefix: prefix, Codec: rawCodec{}}
 }
 
-// meantQueue returns the prefix of the queue that a user means by name. That is name itself, unless it has no jobs,
-// and name with a separator has dead letters.
+// meantQueue returns the prefix of the queue that a user means by name. That is name itself, unless
+// it has no jobs, and name with a separator has dead letters.
 func meantQueue(ctx context.Context, db *cluster, name string) (string, error) {
 	for _, prefix := range []string{name, name + "/", name + ":"} {
 		switch n, err := queueAt(db, prefix).Counts(ctx); {

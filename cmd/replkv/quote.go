@@ -59,8 +59,8 @@ func escaped(s string) string {
 	return out.String()
 }
 
-// escapedJSON escapes the unprintable characters that package json leaves in strings, such as U+009B,
-// which begins an escape sequence.
+// escapedJSON escapes the unprintable characters that package json leaves in strings, such as
+// U+009B, which begins an escape sequence.
 func escapedJSON(s string) string {
 	var out strings.Builder
 	for _, r := range s {

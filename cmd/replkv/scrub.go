@@ -103,7 +103,8 @@ func (c *connection) scrubTargets(ctx context.Context, ids []string) ([]*replkvv
 	return slices.DeleteFunc(members, func(m *replkvv1.Member) bool { return len(ids) > 0 && !slices.Contains(ids, m.GetId()) }), nil
 }
 
-// scrub runs a scrub on one member, and shows its progress. It gives up on a member that stops answering.
+// scrub runs a scrub on one member, and shows its progress. It gives up on a member that stops
+// answering.
 func (a *app) scrub(ctx context.Context, c *connection, m *replkvv1.Member) (scrubbed, error) {
 	out := scrubbed{ID: m.GetId(), Result: scrubUnknown}
 	conn, err := c.dial(m.GetAddress(), m.GetId())

@@ -78,8 +78,8 @@ func (s sharedSecret) authorities() (*secret.Authorities, error) {
 	return a, nil
 }
 
-// secretFlag adds --secret-file. It returns a function that reads the secret. That happens only once,
-// because the file may be a pipe.
+// secretFlag adds --secret-file. It returns a function that reads the secret. That happens only
+// once, because the file may be a pipe.
 func secretFlag(flags *pflag.FlagSet) func() (sharedSecret, error) {
 	file := flags.String("secret-file", "", "`file` with the cluster's secret, or for clients a credential; enables TLS (default $"+secretVariable+")")
 	return sync.OnceValues(func() (s sharedSecret, err error) {

@@ -31,7 +31,8 @@ func newSurvey(expiry time.Duration) *survey {
 // report judges the responses.
 func (s *survey) report() *report { return &report{s.Report()} }
 
-// errNoLeader returns an ErrNoLeader with this text, or with the reasons if the command has been refused.
+// errNoLeader returns an ErrNoLeader with this text, or with the reasons if the command has been
+// refused.
 func (s *survey) errNoLeader(text string) error {
 	if r := s.report(); r.Refused {
 		return cannotConnect{r.Summary, kv.ErrNoLeader}
@@ -71,7 +72,8 @@ func (c *connection) survey(ctx context.Context) (*survey, error) {
 	return s, nil
 }
 
-// surveyRounds divides a survey's time, so that some is left for other members if one does not respond.
+// surveyRounds divides a survey's time, so that some is left for other members if one does not
+// respond.
 const surveyRounds = 3
 
 // askAll asks several members concurrently.
@@ -98,7 +100,8 @@ func (c *connection) askAll(ctx context.Context, s *survey, targets map[string]s
 				}
 				return
 			}
-			// If a member and a copy of it both answer, the one that does not work must not be hidden.
+			// If a member and a copy of it both answer, the one that does not work must not be
+			// hidden.
 			if other := s.Answers[res.GetId()]; other == nil || other.GetReady() || other.GetAddress() == res.GetAddress() {
 				s.Answers[res.GetId()] = res
 			}

@@ -7,7 +7,8 @@ import (
 	"unsafe"
 )
 
-// tty is a descriptor of the controlling terminal, or -1 if there is none. It stays open until the process exits.
+// tty is a descriptor of the controlling terminal, or -1 if there is none. It stays open until the
+// process exits.
 type tty int
 
 func openTTY() tty {

@@ -43,8 +43,8 @@ func (a *app) readTxn(lines []string, asJSON bool) ([][]string, error) {
 	return out, nil
 }
 
-// splitWords splits a line into words. # begins a comment only after a complete statement, so that it can
-// also begin a key or a value.
+// splitWords splits a line into words. # begins a comment only after a complete statement, so that
+// it can also begin a key or a value.
 func splitWords(line string) (out []string, err error) {
 	for {
 		words, tail, err := input.Words(line)
@@ -67,8 +67,8 @@ func complete(words []string) bool {
 // surrogates matches the escapes of a JSON string in turn. Its group is half of a surrogate pair.
 var surrogates = regexp.MustCompile(`\\u[dD][89abAB]..\\u[dD][c-fC-F]..|(\\u[dD][89a-fA-F]..)|\\.`)
 
-// jsonLines reads an array of lines, which are arrays of strings and numbers. Package json would replace
-// what is not UTF-8, and take null for "".
+// jsonLines reads an array of lines, which are arrays of strings and numbers. Package json would
+// replace what is not UTF-8, and take null for "".
 func jsonLines(text string) ([][]string, error) {
 	if !utf8.ValidString(text) {
 		return nil, badUsage("stdin is not UTF-8, which JSON requires")

@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// changing has the commands that print after they have changed something. If only that fails, their exit code must not
-// say that nothing was changed.
+// changing has the commands that print after they have changed something. If only that fails, their
+// exit code must not say that nothing was changed.
 var changing = []string{
 	"set", "add", "del", "txn", "import", "copy", "queue retry", "queue discard", "index drop",
 	"member add", "member replace", "member promote", "member rm", "member lead", "compact", "scrub", "accept", "upgrade", "bench", "debug bundle",
@@ -20,7 +20,8 @@ func commandName(cmd *cobra.Command) string {
 	return strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")
 }
 
-// receipt is the output of a command that may have changed something. Its errors are of type unreported.
+// receipt is the output of a command that may have changed something. Its errors are of type
+// unreported.
 type receipt struct{ io.Writer }
 
 func (r receipt) Write(b []byte) (int, error) {

@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// The command runs itself as two helpers, under these names. They lack "replkv", so that whoever kills replkv by its name
-// spares them.
+// The command runs itself as two helpers, under these names. They lack "replkv", so that whoever
+// kills replkv by its name spares them.
 const watchdogName, starterName = "lock-watchdog", "lock-starter"
 
 // watchdog is a process that ends a job if replkv dies, which it learns from the end of a pipe.
@@ -45,8 +45,8 @@ func startWatchdog() (*watchdog, error) {
 	return &watchdog{cmd, w}, nil
 }
 
-// start starts a program through a starter, which tells the watchdog its process group and then becomes the program. If
-// replkv told the watchdog, it could die between the start and that.
+// start starts a program through a starter, which tells the watchdog its process group and then
+// becomes the program. If replkv told the watchdog, it could die between the start and that.
 func (w *watchdog) start(program *exec.Cmd) error {
 	fd, err := syscall.Dup(int(w.pipe.Fd())) // is inherited; ExtraFiles would replace a descriptor 3 that is meant for the program
 	if err != nil {
@@ -57,8 +57,8 @@ func (w *watchdog) start(program *exec.Cmd) error {
 	return program.Start()
 }
 
-// These notes share the pipe with the process group. While there are more of the first than of the second, the next holder
-// may begin too soon for an interrupt, so the watchdog would kill at once.
+// These notes share the pipe with the process group. While there are more of the first than of the
+// second, the next holder may begin too soon for an interrupt, so the watchdog would kill at once.
 const noteUrgent, noteCalm = "!", "."
 
 func (w *watchdog) tell(note string) {

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// A server without others reports why its member cannot start, also if the supervisor has tried first.
+// A server without others reports why its member cannot start, also if the supervisor has tried
+// first.
 func TestSoleMemberThatCannotOpenSaysWhy(t *testing.T) {
 	for name, supervised := range map[string]bool{"control": false, "after the supervisor": true} {
 		t.Run(name, func(t *testing.T) {

@@ -38,7 +38,8 @@ func (s settings) archive() (cfg archive.Config, err error) {
 	return cfg, nil
 }
 
-// withIdentity adds the secret keys in a file. It tries them, because a wrong key would otherwise show only once all directories are lost.
+// withIdentity adds the secret keys in a file. It tries them, because a wrong key would otherwise
+// show only once all directories are lost.
 func withIdentity(keys offsite.Age, file string) (offsite.Age, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {

@@ -93,7 +93,8 @@ func (c *cluster) alone() bool {
 	return c.settings.Join == "" && len(c.settings.client().Endpoints) == 1
 }
 
-// openFirst opens the member at the first call. Calls wait for that attempt, but not for those of the supervision after it.
+// openFirst opens the member at the first call. Calls wait for that attempt, but not for those of
+// the supervision after it.
 func (c *cluster) openFirst() {
 	if c.hasTried() {
 		return
@@ -141,7 +142,8 @@ func (c *cluster) store() (_ kv.Store, err error) {
 	return c.client, err
 }
 
-// supervise starts the member, and starts it again whenever it has stopped. Meanwhile, the calls go to the other members.
+// supervise starts the member, and starts it again whenever it has stopped. Meanwhile, the calls go
+// to the other members.
 func (c *cluster) supervise() {
 	if c.settings.Endpoints != "" {
 		return

@@ -13,7 +13,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// A member that has not joined or been restored must count as no answer, so a handshake's Load must wait.
+// A member that has not joined or been restored must count as no answer, so a handshake's Load must
+// wait.
 func TestEmptyMemberIsNoAnswer(t *testing.T) {
 	s := newServers(t, 3)[0]
 	ctx, cancel := context.WithTimeout(context.WithValue(t.Context(), certmagic.ClientHelloInfoCtxKey, new(tls.ClientHelloInfo)), 4*time.Second)

@@ -59,7 +59,8 @@ func runningServers(t *testing.T) (context.Context, []storage) {
 
 const siteKey, siteLock = "certificates/ca/site/site.key", "issue_cert_site"
 
-// certmagic gives up on a name after any error but "does not exist", so Caddy then runs without its certificates.
+// certmagic gives up on a name after any error but "does not exist", so Caddy then runs without its
+// certificates.
 func TestMemberThatCannotOpenUsesTheOthers(t *testing.T) {
 	ctx, all := runningServers(t)
 	a := all[0]

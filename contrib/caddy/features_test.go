@@ -126,7 +126,8 @@ func TestRestoreOfAnEncryptedArchive(t *testing.T) {
 	check(t, err)
 	check(t, errors.Join(m.cluster.storage.Store(t.Context(), siteKey, []byte("old")), m.Cleanup()))
 
-	// The next server starts while the archive is away. An error would end the management of its sites.
+	// The next server starts while the archive is away. An error would end the management of its
+	// sites.
 	check(t, os.Rename(bucket, bucket+".away"))
 	m, err = provision(t, sole(t)+settings)
 	check(t, err)

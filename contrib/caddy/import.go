@@ -12,15 +12,17 @@ import (
 	replkvcertmagic "github.com/replkv/replkv/contrib/certmagic"
 )
 
-// importing is the storage of "caddy storage import". A member's directory lies among Caddy's files by default, so an export of those files includes it.
-// Its files are too large for the store, and are no use there.
+// importing is the storage of "caddy storage import". A member's directory lies among Caddy's files
+// by default, so an export of those files includes it. Its files are too large for the store, and
+// are no use there.
 type importing struct {
 	*replkvcertmagic.Storage
 	ownDir string // as a name in Caddy's files. For a directory outside of them, it matches no name
 	notice sync.Once
 }
 
-// isImport reports whether a command line is that of the import. Caddy does not tell a storage what it is for.
+// isImport reports whether a command line is that of the import. Caddy does not tell a storage what
+// it is for.
 func isImport(args []string) bool {
 	i := slices.Index(args, "storage")
 	return i > 0 && slices.Contains(args[i:], "import")

@@ -9,7 +9,8 @@ import (
 	"go.uber.org/zap/exp/zapslog"
 )
 
-// logger writes to Caddy's default log. It finds that anew for each line, because the member outlives the configuration that has started it.
+// logger writes to Caddy's default log. It finds that anew for each line, because the member
+// outlives the configuration that has started it.
 var logger = slog.New(lateHandler(func() slog.Handler {
 	return zapslog.NewHandler(caddy.Log().Core(), zapslog.WithName("storage.replkv"), zapslog.AddStacktraceAt(math.MaxInt))
 }))

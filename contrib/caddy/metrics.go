@@ -8,11 +8,12 @@ import (
 	"github.com/replkv/replkv/metrics"
 )
 
-// collector exports the metrics of this process's members. It finds them for each scrape, because a member may start after
-// the configuration, and is replaced whenever it stops.
+// collector exports the metrics of this process's members. It finds them for each scrape, because a
+// member may start after the configuration, and is replaced whenever it stops.
 type collector struct{}
 
-// registered is the registry of the newest configuration. Each configuration has its own, and may have several storage blocks.
+// registered is the registry of the newest configuration. Each configuration has its own, and may
+// have several storage blocks.
 var registered atomic.Pointer[prometheus.Registry]
 
 func registerMetrics(r *prometheus.Registry) error {
@@ -22,7 +23,8 @@ func registerMetrics(r *prometheus.Registry) error {
 	return r.Register(collector{})
 }
 
-// Describe sends nothing, because the label with the member's ID is unknown until the member starts.
+// Describe sends nothing, because the label with the member's ID is unknown until the member
+// starts.
 func (collector) Describe(chan<- *prometheus.Desc) {}
 
 func (collector) Collect(out chan<- prometheus.Metric) {

@@ -1,5 +1,5 @@
-// Package replkvcaddy is a storage module for Caddy. Each server embeds a member of a replkv cluster, so that all share their
-// certificates without a database:
+// Package replkvcaddy is a storage module for Caddy. Each server embeds a member of a replkv
+// cluster, so that all share their certificates without a database:
 //
 //	{
 //		storage replkv {
@@ -23,18 +23,21 @@ import (
 
 func init() { caddy.RegisterModule(Module{}) }
 
-// Module is caddy.storage.replkv. It needs Secret, and exactly one of Peers, Join and Endpoints. Each text may contain global
-// placeholders, such as {env.NAME} and {file.PATH}.
+// Module is caddy.storage.replkv. It needs Secret, and exactly one of Peers, Join and Endpoints.
+// Each text may contain global placeholders, such as {env.NAME} and {file.PATH}.
 type Module struct {
 	// Peers lists all members, including this one, as in replkv.Config.
 	Peers string `json:"peers,omitempty"`
 	// Join is a name and a port that stand for all servers.
 	Join string `json:"join,omitempty"`
-	// Endpoints lists the addresses of a cluster that runs elsewhere, separated by commas. The server then has no member, and no copy of its own.
+	// Endpoints lists the addresses of a cluster that runs elsewhere, separated by commas. The
+	// server then has no member, and no copy of its own.
 	Endpoints string `json:"endpoints,omitempty"`
-	// Secret is the cluster's secret. With Endpoints, it can be a credential that may write below Prefix.
+	// Secret is the cluster's secret. With Endpoints, it can be a credential that may write below
+	// Prefix.
 	Secret string `json:"secret,omitempty"`
-	// EncryptionKey encrypts each file in the store. It is a list of keys, as for package encrypt, and the same on all servers.
+	// EncryptionKey encrypts each file in the store. It is a list of keys, as for package encrypt,
+	// and the same on all servers.
 	EncryptionKey string `json:"encryption_key,omitempty"`
 	// Prefix begins each of Caddy's keys. The default is "caddy/".
 	Prefix string `json:"prefix,omitempty"`
@@ -47,13 +50,16 @@ type Module struct {
 	Listen string `json:"listen,omitempty"`
 	// Voters is how many members vote. The default is 3.
 	Voters int `json:"voters,omitempty"`
-	// Archive is where every change is copied to: s3://bucket/prefix, or a directory that all members share.
+	// Archive is where every change is copied to: s3://bucket/prefix, or a directory that all
+	// members share.
 	Archive string `json:"archive,omitempty"`
 	// EncryptTo is a public key of age, for the archive.
 	EncryptTo string `json:"encrypt_to,omitempty"`
-	// ArchiveRestore restores the newest data from Archive if the directories of all servers are empty.
+	// ArchiveRestore restores the newest data from Archive if the directories of all servers are
+	// empty.
 	ArchiveRestore bool `json:"archive_restore,omitempty"`
-	// Identity is the file with the secret key for EncryptTo. ArchiveRestore needs it for an encrypted archive.
+	// Identity is the file with the secret key for EncryptTo. ArchiveRestore needs it for an
+	// encrypted archive.
 	Identity string `json:"identity,omitempty"`
 
 	key     string // in the pool
@@ -74,7 +80,8 @@ func (Module) CaddyModule() caddy.ModuleInfo {
 	return caddy.ModuleInfo{ID: "caddy.storage.replkv", New: func() caddy.Module { return new(Module) }}
 }
 
-// Provision checks the settings. The member starts at the first use of the storage, or once the configuration runs. So "caddy validate" usually starts none.
+// Provision checks the settings. The member starts at the first use of the storage, or once the
+// configuration runs. So "caddy validate" usually starts none.
 func (m *Module) Provision(ctx caddy.Context) error {
 	s, err := m.settings(caddy.NewReplacer())
 	if err != nil {
@@ -92,7 +99,8 @@ func (m *Module) Provision(ctx caddy.Context) error {
 	return registerMetrics(ctx.GetMetricsRegistry())
 }
 
-// startWith keeps the member running once the configuration of ctx is the active one. Caddy tells only its apps of that.
+// startWith keeps the member running once the configuration of ctx is the active one. Caddy tells
+// only its apps of that.
 func (c *cluster) startWith(ctx caddy.Context) {
 	for caddy.ActiveContext().Context != ctx.Context {
 		if caddy.Exiting() {

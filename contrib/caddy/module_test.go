@@ -109,7 +109,8 @@ func TestLifeCycle(t *testing.T) {
 	}
 	check(t, errors.Join(changed.Cleanup(), first.Cleanup(), db.Err(), s.(certmagic.LockLeaseRenewer).RenewLockLease(ctx, "order", 0)))
 
-	// Commands beside the server find the directory locked, or the port taken. Others use endpoints.
+	// Commands beside the server find the directory locked, or the port taken. Others use
+	// endpoints.
 	for _, other := range []string{dir, t.TempDir()} {
 		settings := c.settings
 		settings.Dir = other

@@ -74,7 +74,8 @@ func failures(t *testing.T, w *world) {
 		t.Errorf("the export has %d certificates", n)
 	}
 	for _, s := range w.servers {
-		// The site is renewed about 10 s after each order: a certificate lasts 12 hours, and begins a minute in the past.
+		// The site is renewed about 10 s after each order: a certificate lasts 12 hours, and begins
+		// a minute in the past.
 		w.configure(s, w.block(threeServers, s, ""), strings.Replace(managedSite, "RATIO", "0.9984", 1))
 		s.reload()
 		if n := strings.Count(s.Log.String(), `"store opened"`); n != 1 {
@@ -192,7 +193,8 @@ func storeDown(t *testing.T, w *world) {
 	w.wantOrders(len(old))
 }
 
-// allDirectoriesLost replaces all servers by empty ones, with the README's settings for an encrypted archive.
+// allDirectoriesLost replaces all servers by empty ones, with the README's settings for an
+// encrypted archive.
 func allDirectoriesLost(t *testing.T, w *world) {
 	key, err := age.GenerateX25519Identity()
 	check(t, err)
@@ -230,7 +232,8 @@ func allDirectoriesLost(t *testing.T, w *world) {
 	w.wantOrders(sites + 1)
 }
 
-// moveIn follows the README from Caddy's files to replkv. Two servers load half of the on-demand sites only after the move.
+// moveIn follows the README from Caddy's files to replkv. Two servers load half of the on-demand
+// sites only after the move.
 func moveIn(t *testing.T, w *world) {
 	const heading = "## Moving in"
 	a, b := w.servers[0], w.servers[1]

@@ -69,7 +69,8 @@ func (m *Module) UnmarshalCaddyfile(d *caddyfile.Dispenser) error {
 	return nil
 }
 
-// settings are those of a Module, with defaults and without placeholders. The Module keeps its placeholders, so that no log shows the secret.
+// settings are those of a Module, with defaults and without placeholders. The Module keeps its
+// placeholders, so that no log shows the secret.
 type settings Module
 
 func (m Module) settings(r *caddy.Replacer) (settings, error) {

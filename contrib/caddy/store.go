@@ -10,8 +10,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// switching is a store that passes each call to the cluster's member while that runs, and otherwise to its client. So the
-// locks of one storage outlast the member.
+// switching is a store that passes each call to the cluster's member while that runs, and otherwise
+// to its client. So the locks of one storage outlast the member.
 type switching struct{ c *cluster }
 
 var _ kv.Store = switching{}

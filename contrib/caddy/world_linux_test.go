@@ -23,7 +23,8 @@ import (
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 
-// The test runs in a network of its own. The servers are at 127.0.0.1 to 127.0.0.3, and every name stands for the second.
+// The test runs in a network of its own. The servers are at 127.0.0.1 to 127.0.0.3, and every name
+// stands for the second.
 const authority, helpers, challenged = "127.0.0.9", "127.0.0.8", "127.0.0.2"
 
 const authorityConfig = `{
@@ -97,7 +98,8 @@ func mustRun(t *testing.T, cmd *exec.Cmd) string {
 	return string(out)
 }
 
-// build runs the README's command with the modules of this checkout. It puts caddy and replkv into bin.
+// build runs the README's command with the modules of this checkout. It puts caddy and replkv into
+// bin.
 func build(t *testing.T, bin string) {
 	root, err := filepath.Abs("../..")
 	check(t, err)
@@ -114,7 +116,8 @@ func build(t *testing.T, bin string) {
 	mustRun(t, exec.Command("go", "-C", root+"/cmd/replkv", "build", "-o", bin, "."))
 }
 
-// listOneVersion returns a proxy that knows a version of this module. xcaddy asks for the newest one even if it is replaced, and the checkout is not published.
+// listOneVersion returns a proxy that knows a version of this module. xcaddy asks for the newest
+// one even if it is replaced, and the checkout is not published.
 func listOneVersion(t *testing.T) string {
 	proxy := t.TempDir()
 	dir := filepath.Join(proxy, "github.com/replkv/replkv/contrib/caddy/@v")
@@ -229,7 +232,8 @@ const sites = 20
 
 func site(i int) string { return fmt.Sprintf("site%d.test", i%sites) }
 
-// startHelpers gives the sites their address within the test's namespaces, and starts the server that allows each name.
+// startHelpers gives the sites their address within the test's namespaces, and starts the server
+// that allows each name.
 func startHelpers(t *testing.T) {
 	hosts, file := challenged+" renewed.test\n", filepath.Join(t.TempDir(), "hosts")
 	for i := range sites {
@@ -275,7 +279,8 @@ func (w *world) rootFile() string {
 	return filepath.Join(w.ca.home, "caddy/pki/authorities/local/root.crt")
 }
 
-// startAuthority starts the authority anew, for certificates with a lifetime. The count of orders begins again.
+// startAuthority starts the authority anew, for certificates with a lifetime. The count of orders
+// begins again.
 func (w *world) startAuthority(lifetime string) {
 	if w.ca.Process != nil {
 		w.ca.stop()
@@ -296,7 +301,8 @@ func (w *world) wantOrders(want int) {
 	}
 }
 
-// block returns the first storage block after a heading of the README, for a server and with more lines.
+// block returns the first storage block after a heading of the README, for a server and with more
+// lines.
 func (w *world) block(heading string, s *server, more string) string {
 	block := w.local.Replace(fromREADME(w.t, `(?s)`+heading+`\n.*?(storage replkv \{\n.*?\n\t\})`))
 	return strings.Replace(block, "{\n", "{\nid "+s.id+"\n"+more+"\n", 1)
@@ -366,7 +372,8 @@ func (w *world) visitAll(servers ...*server) {
 	}
 }
 
-// traffic requests the first n sites from the servers that are up, until stop is called. A request that fails or takes 20 s fails the test.
+// traffic requests the first n sites from the servers that are up, until stop is called. A request
+// that fails or takes 20 s fails the test.
 func (w *world) traffic(n int) (requests *atomic.Int64, stop func()) {
 	requests = new(atomic.Int64)
 	var stopping atomic.Bool
@@ -379,7 +386,8 @@ func (w *world) traffic(n int) (requests *atomic.Int64, stop func()) {
 				if began := time.Now(); s.up.Load() {
 					life := s.stops.Load()
 					_, err := s.get(w.roots, site(i%n))
-					// With any storage, the HTTP server that a reload replaces closes a connection whose request it has not read yet.
+					// With any storage, the HTTP server that a reload replaces closes a connection
+					// whose request it has not read yet.
 					if (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)) && dropped < s.reloads.Load() {
 						dropped++
 						_, err = s.get(w.roots, site(i%n))

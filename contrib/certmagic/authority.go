@@ -13,9 +13,11 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// Caddy makes the root and the intermediate of its own authority without a lock: if NAME.crt is missing, it stores that file and then NAME.key. Servers that
-// have waited for their first quorum would all do so in the same moment. So the server that gets the miss holds a lock until it has stored the key.
-// Both files are written in one transaction, because no server can start with half of a pair.
+// Caddy makes the root and the intermediate of its own authority without a lock: if NAME.crt is
+// missing, it stores that file and then NAME.key. Servers that have waited for their first quorum
+// would all do so in the same moment. So the server that gets the miss holds a lock until it has
+// stored the key. Both files are written in one transaction, because no server can start with half
+// of a pair.
 
 // makingTime is how long the others wait for a server that has got the miss.
 const makingTime = 10 * time.Second
@@ -62,8 +64,9 @@ func (s *Storage) made(lock string) {
 	}
 }
 
-// pairing returns the certificate that a call of Store completes, and whether the call belongs to a pair at all.
-// Caddy loads a certificate before it makes one. An import does not, and its files are written as they come.
+// pairing returns the certificate that a call of Store completes, and whether the call belongs to a
+// pair at all. Caddy loads a certificate before it makes one. An import does not, and its files are
+// written as they come.
 func (a *authorities) pairing(name string, value []byte) (cert []byte, paired bool) {
 	if path.Ext(name) == ".crt" {
 		if _, paired = a.loaded.Load(name); paired {

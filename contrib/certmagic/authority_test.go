@@ -14,8 +14,9 @@ import (
 
 const rootCert, rootKey = "pki/authorities/local/root.crt", "pki/authorities/local/root.key"
 
-// loadOrGenRoot makes the calls of the function of that name in Caddy's modules/caddypki/ca.go, which takes no lock.
-// It returns the names of the servers that have made the certificate and the key.
+// loadOrGenRoot makes the calls of the function of that name in Caddy's modules/caddypki/ca.go,
+// which takes no lock. It returns the names of the servers that have made the certificate and the
+// key.
 func loadOrGenRoot(ctx context.Context, s certmagic.Storage, server string) (cert, key string, err error) {
 	content, err := s.Load(ctx, rootCert)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -30,7 +31,8 @@ func loadOrGenRoot(ctx context.Context, s certmagic.Storage, server string) (cer
 	return string(content), string(keyContent), err
 }
 
-// Servers that wait for their first quorum all get the miss in the same moment, however far apart they were started.
+// Servers that wait for their first quorum all get the miss in the same moment, however far apart
+// they were started.
 func TestFirstStartMakesOneRoot(t *testing.T) {
 	for name, waits := range map[string]bool{"control": false, "waiting for the quorum": true} {
 		t.Run(name, func(t *testing.T) {
@@ -65,7 +67,8 @@ func TestFirstStartMakesOneRoot(t *testing.T) {
 	}
 }
 
-// Caddy's PKI.Start renews an intermediate in the last fifth of its 7 days. It only logs an error, but it has no timeout.
+// Caddy's PKI.Start renews an intermediate in the last fifth of its 7 days. It only logs an error,
+// but it has no timeout.
 func TestRenewalOfAnIntermediateDoesNotBlockAStart(t *testing.T) {
 	withServers(t, func(t *testing.T, c *servers) {
 		check(t, genIntermediate(t.Context(), c.at[0], "old"))

@@ -185,7 +185,8 @@ func TestLostLockTrustsNoEarlierRead(t *testing.T) {
 	})
 }
 
-// One server can have the store back, and order, a moment before the server that gets the challenge.
+// One server can have the store back, and order, a moment before the server that gets the
+// challenge.
 func TestChallengeAfterAnOutage(t *testing.T) {
 	withOutages(t, func(t *testing.T, c *servers, s *replkvcertmagic.Storage, o outage) {
 		const token = "acme/ca/challenge_tokens/site.json"
@@ -212,7 +213,8 @@ func TestChallengeAfterAnOutage(t *testing.T) {
 	})
 }
 
-// The cleaner holds a mutex that Caddy needs for a reload, so none of its steps may wait for the quorum.
+// The cleaner holds a mutex that Caddy needs for a reload, so none of its steps may wait for the
+// quorum.
 func TestOutageEndsTheCleaner(t *testing.T) {
 	sweep.Heavy(t)
 	withOutages(t, func(t *testing.T, c *servers, s *replkvcertmagic.Storage, o outage) {

@@ -82,7 +82,8 @@ func TestWrongKeyIsNoMiss(t *testing.T) {
 	}
 }
 
-// TestEncryptionRollout follows the README. In each step, servers with the earlier and the later keys share the files.
+// TestEncryptionRollout follows the README. In each step, servers with the earlier and the later
+// keys share the files.
 func TestEncryptionRollout(t *testing.T) {
 	db := replkvtest.Open(t)
 	before := withKeys(t, db, "")

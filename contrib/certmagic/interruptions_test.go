@@ -89,7 +89,8 @@ func TestOutageDuringAnOrderCausesNoSecond(t *testing.T) {
 	}
 }
 
-// A failed save must leave the previous order alone, although certmagic then deletes the files that it has stored.
+// A failed save must leave the previous order alone, although certmagic then deletes the files that
+// it has stored.
 func TestFailedOrderKeepsThePreviousOne(t *testing.T) {
 	withServers(t, func(t *testing.T, c *servers) {
 		const site = "certificates/ca/site/site"

@@ -2,7 +2,8 @@ package replkvcertmagic_test
 
 import "testing"
 
-// A program looks whether there is a root, and then installs its own. Both calls of Store return nil.
+// A program looks whether there is a root, and then installs its own. Both calls of Store return
+// nil.
 func TestAuthorityStoredKeyFirstIsWritten(t *testing.T) {
 	for name, loads := range map[string]bool{"control": false, "after a Load": true} {
 		t.Run(name, func(t *testing.T) {

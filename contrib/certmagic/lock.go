@@ -23,10 +23,12 @@ import (
 // ErrLockLost means that a lock could not be renewed in time, so another server may hold it.
 var ErrLockLost = errors.New("the lock was lost")
 
-// lockConfig has the time for which a dead holder blocks the others. It is long enough for the election of a leader.
+// lockConfig has the time for which a dead holder blocks the others. It is long enough for the
+// election of a leader.
 var lockConfig = concurrency.LockConfig{TTL: 8 * time.Second}
 
-// locks are those of one Storage. Callers with the same name take turns here, so that Unlock cannot release another's lock.
+// locks are those of one Storage. Callers with the same name take turns here, so that Unlock cannot
+// release another's lock.
 type locks struct {
 	mu      sync.Mutex // also protects the fields of each lock
 	held    map[string]*lock
@@ -56,7 +58,8 @@ func (l *locks) register(name string) (*lock, bool) {
 	return l.held[name], true
 }
 
-// settle records the result of an attempt to acquire a registered lock, which is nil after a failure.
+// settle records the result of an attempt to acquire a registered lock, which is nil after a
+// failure.
 func (s *Storage) settle(ctx context.Context, name string, acquired *concurrency.Lock) {
 	s.locks.mu.Lock()
 	defer s.locks.mu.Unlock()
@@ -70,14 +73,17 @@ func (s *Storage) settle(ctx context.Context, name string, acquired *concurrency
 	}
 }
 
-// firstUnder returns the lowest revision of a version that was read under a lock that has just been acquired.
+// firstUnder returns the lowest revision of a version that was read under a lock that has just been
+// acquired.
 func (s *Storage) firstUnder(acquired *concurrency.Lock) kv.Revision {
 	newest, _ := s.memory.revisions()
 	return max(kv.Revision(acquired.Token()), newest+1)
 }
 
-// cover reports whether the caller of a read may hold a lock. A handshake holds only those that it has taken, and the holder of a
-// site's lock reads no other site. One that updates ARI reads only metadata there. If the caller may have lost the lock of the file's site, least is that of the lock.
+// cover reports whether the caller of a read may hold a lock. A handshake holds only those that it
+// has taken, and the holder of a site's lock reads no other site. One that updates ARI reads only
+// metadata there. If the caller may have lost the lock of the file's site, least is that of the
+// lock.
 func (l *locks) cover(ctx context.Context, file string) (held bool, least kv.Revision) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -96,7 +102,8 @@ func (l *locks) cover(ctx context.Context, file string) (held bool, least kv.Rev
 	return false, least
 }
 
-// ofSite returns the lock that is held for a file certificates/ISSUER/SITE/..., or nil. The caller holds mu.
+// ofSite returns the lock that is held for a file certificates/ISSUER/SITE/..., or nil. The caller
+// holds mu.
 func (l *locks) ofSite(file string) *lock {
 	if parts := strings.Split(file, "/"); len(parts) >= 3 && parts[0] == "certificates" {
 		for name, entry := range l.held {
@@ -108,7 +115,8 @@ func (l *locks) ofSite(file string) *lock {
 	return nil
 }
 
-// oneSpelling returns the name of a site's lock in Punycode, which certmagic uses for its files, but not for the lock.
+// oneSpelling returns the name of a site's lock in Punycode, which certmagic uses for its files,
+// but not for the lock.
 func oneSpelling(name string) string {
 	if site, issues := strings.CutPrefix(name, issueLock); issues {
 		if ascii, err := idna.ToASCII(site); err == nil {
@@ -118,7 +126,8 @@ func oneSpelling(name string) string {
 	return name
 }
 
-// guards returns the conditions for a deletion below certificates/. After the loss of a lock, certmagic may have decided on it from an outdated copy.
+// guards returns the conditions for a deletion below certificates/. After the loss of a lock,
+// certmagic may have decided on it from an outdated copy.
 func (l *locks) guards(file string) (guards []kv.Compare) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -134,8 +143,8 @@ func lockName(name string) string { return "locks/" + url.PathEscape(name) }
 
 // Lock waits for a lock, and for the quorum. If its holder dies, a lock is free after 8 s.
 //
-// Caddy takes two locks under a mutex that reloads or handshakes need: that of the cleaner, and after its start that of ECH.
-// Without a quorum, these fail after 5 s.
+// Caddy takes two locks under a mutex that reloads or handshakes need: that of the cleaner, and
+// after its start that of ECH. Without a quorum, these fail after 5 s.
 func (s *Storage) Lock(ctx context.Context, name string) error {
 	name = oneSpelling(name)
 	defer s.watch("lock", name)()
@@ -204,7 +213,8 @@ func release(ctx context.Context, held *concurrency.Lock) error {
 	return nil
 }
 
-// ReleaseLocks lets other servers have all locks of this Storage at once. Call it before you close the store. Their holders must still call Unlock.
+// ReleaseLocks lets other servers have all locks of this Storage at once. Call it before you close
+// the store. Their holders must still call Unlock.
 func (s *Storage) ReleaseLocks(ctx context.Context) (err error) {
 	var all []*concurrency.Lock
 	s.locks.mu.Lock()
@@ -220,10 +230,11 @@ func (s *Storage) ReleaseLocks(ctx context.Context) (err error) {
 	return err
 }
 
-// RenewLockLease ignores the duration, because a lock is renewed until Unlock. It returns ErrLockLost if that has failed.
+// RenewLockLease ignores the duration, because a lock is renewed until Unlock. It returns
+// ErrLockLost if that has failed.
 //
-// After that error, certmagic calls it again for weeks, and never Lock. So each further call tries to take the lock again.
-// certmagic then checks whether its work is still needed.
+// After that error, certmagic calls it again for weeks, and never Lock. So each further call tries
+// to take the lock again. certmagic then checks whether its work is still needed.
 func (s *Storage) RenewLockLease(ctx context.Context, name string, _ time.Duration) error {
 	name = oneSpelling(name)
 	s.locks.mu.Lock()

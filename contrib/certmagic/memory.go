@@ -18,8 +18,9 @@ type version struct {
 	rev   kv.Revision
 }
 
-// memory has the newest version of each file that this process has read or written. The entry DIR/ records the deletion of a directory.
-// When recent is full, it replaces older. So memory drops only files that have not been used for a whole generation.
+// memory has the newest version of each file that this process has read or written. The entry DIR/
+// records the deletion of a directory. When recent is full, it replaces older. So memory drops only
+// files that have not been used for a whole generation.
 type memory struct {
 	mu              sync.Mutex // protects all fields
 	recent, older   map[string]version
@@ -71,8 +72,9 @@ func (m *memory) useLocked(name string) version {
 	return v
 }
 
-// record notes the values that files have at rev. For a linearizable call, seen is the newest revision from before the call.
-// If rev is below that, the store has been replaced by a new one, and all versions are void.
+// record notes the values that files have at rev. For a linearizable call, seen is the newest
+// revision from before the call. If rev is below that, the store has been replaced by a new one,
+// and all versions are void.
 func (m *memory) record(values draft, rev, seen kv.Revision, wrote bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -13,13 +13,15 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// certmagic saves an order in three calls: SITE.key, SITE.crt and SITE.json. A new key beside an old certificate would keep every server
-// from starting. So under the site's lock, the first two are held back, and all three are written in one transaction.
+// certmagic saves an order in three calls: SITE.key, SITE.crt and SITE.json. A new key beside an
+// old certificate would keep every server from starting. So under the site's lock, the first two
+// are held back, and all three are written in one transaction.
 
 // lastTry is the time for saving an order whose context has ended, as in a reload.
 const lastTry = 2 * time.Second
 
-// draft has the values of files, by name. A nil value stands for a deletion, which is that of a directory if the name ends with a slash.
+// draft has the values of files, by name. A nil value stands for a deletion, which is that of a
+// directory if the name ends with a slash.
 type draft map[string][]byte
 
 func (d draft) ops() (ops []kv.Op) {
@@ -87,15 +89,18 @@ func (s *Storage) save(ctx context.Context, name string, order draft) error {
 	return err
 }
 
-// issuedOrder is an order that an outage has kept from being saved. The authority limits how many certificates it issues.
+// issuedOrder is an order that an outage has kept from being saved. The authority limits how many
+// certificates it issues.
 type issuedOrder struct {
 	files draft
-	// untouched holds if neither the key nor the certificate was written or deleted since the order's lock was taken. Otherwise, the
-	// order may have been replaced or revoked, or its key may be compromised.
+	// untouched holds if neither the key nor the certificate was written or deleted since the
+	// order's lock was taken. Otherwise, the order may have been replaced or revoked, or its key
+	// may be compromised.
 	untouched []kv.Compare
 }
 
-// pairUntouched returns conditions that hold only if the key and the certificate beside a file are as they were at rev.
+// pairUntouched returns conditions that hold only if the key and the certificate beside a file are
+// as they were at rev.
 func (s *Storage) pairUntouched(name string, rev kv.Revision) (guards []kv.Compare) {
 	for _, file := range []string{sibling(name, ".key"), sibling(name, ".crt")} {
 		if key := files + file; s.memory.get(file).value != nil {
@@ -107,7 +112,8 @@ func (s *Storage) pairUntouched(name string, rev kv.Revision) (guards []kv.Compa
 	return guards
 }
 
-// saveIssued writes such an order before the holder of the site's lock reads a file, and would order again.
+// saveIssued writes such an order before the holder of the site's lock reads a file, and would
+// order again.
 func (s *Storage) saveIssued(ctx context.Context, name string) error {
 	found, _ := s.issued.Load(path.Dir(name))
 	order, _ := found.(*issuedOrder)
@@ -142,8 +148,8 @@ func (l *locks) heldBack(name string) []byte {
 	return nil
 }
 
-// undoes reports whether a Delete only takes back a file of an order that could not be saved. The store then still has the
-// previous order, or all of this one.
+// undoes reports whether a Delete only takes back a file of an order that could not be saved. The
+// store then still has the previous order, or all of this one.
 func (l *locks) undoes(name string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -157,7 +163,8 @@ func (l *locks) undoes(name string) bool {
 	return unsaved
 }
 
-// saveRest writes what a caller has left held back at Unlock. A key alone never replaces that of a certificate.
+// saveRest writes what a caller has left held back at Unlock. A key alone never replaces that of a
+// certificate.
 func (s *Storage) saveRest(ctx context.Context, rest draft) error {
 	var guards []kv.Compare
 	for name := range rest {

@@ -17,7 +17,8 @@ import (
 
 const interCert, interKey = "pki/authorities/local/intermediate.crt", "pki/authorities/local/intermediate.key"
 
-// genIntermediate makes the calls of the function of that name in Caddy's modules/caddypki/ca.go, and the Load of its start.
+// genIntermediate makes the calls of the function of that name in Caddy's modules/caddypki/ca.go,
+// and the Load of its start.
 func genIntermediate(ctx context.Context, s certmagic.Storage, maker string) error {
 	if _, err := s.Load(ctx, interCert); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -87,8 +88,8 @@ func TestInterruptedAuthorityLeavesAPair(t *testing.T) {
 	}
 }
 
-// Every server renews the intermediate by its own timer, without a lock. Servers that were started together do so together.
-// Here the first is on a follower, and the second on the leader.
+// Every server renews the intermediate by its own timer, without a lock. Servers that were started
+// together do so together. Here the first is on a follower, and the second on the leader.
 func TestSimultaneousRenewalsOfAnIntermediate(t *testing.T) {
 	sweep.Heavy(t)
 	for name, apart := range map[string]time.Duration{"control": time.Second, "together": 0} {
@@ -118,7 +119,8 @@ func TestSimultaneousRenewalsOfAnIntermediate(t *testing.T) {
 	}
 }
 
-// The server that got the miss is cut off, and loses the lock. Its writes wait for the quorum, and nothing guards them.
+// The server that got the miss is cut off, and loses the lock. Its writes wait for the quorum, and
+// nothing guards them.
 func TestLateRootReplacesNone(t *testing.T) {
 	for name, outage := range map[string]time.Duration{"control": time.Second, "the lock is lost": 30 * time.Second} {
 		t.Run(name, func(t *testing.T) {

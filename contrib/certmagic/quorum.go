@@ -21,7 +21,8 @@ const (
 	pause          = 100 * time.Millisecond // between attempts
 )
 
-// source is the quorum, or a member's copy. It remembers for how long it has been silent, so that many calls in a row wait only once.
+// source is the quorum, or a member's copy. It remembers for how long it has been silent, so that
+// many calls in a row wait only once.
 type source struct {
 	store kv.KV
 	age   kv.ReadOption
@@ -58,7 +59,8 @@ func (q *source) attempt(ctx context.Context, patience time.Duration, do func(co
 	return err
 }
 
-// try is an attempt that ends once the source has been silent for the given time. It then probes the source in the background.
+// try is an attempt that ends once the source has been silent for the given time. It then probes
+// the source in the background.
 func (q *source) try(ctx context.Context, patience time.Duration, do func(context.Context) error) error {
 	q.mu.Lock()
 	err := q.err
@@ -141,8 +143,8 @@ func temporary(err error) bool {
 	return errors.Is(err, kv.ErrNoLeader) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, kv.ErrOverloaded) || errors.Is(err, kv.ErrOutcomeUnknown)
 }
 
-// budget limits a series of reads to a quarter of the time. certmagic loads every certificate that is due under one lock of
-// its cache, so answers that are each in time can still add up to minutes.
+// budget limits a series of reads to a quarter of the time. certmagic loads every certificate that
+// is due under one lock of its cache, so answers that are each in time can still add up to minutes.
 type budget struct {
 	mu     sync.Mutex
 	repaid time.Time // when the time that was spent no longer counts

@@ -23,7 +23,8 @@ type need struct {
 	content bool  // the caller decides by the content, and not only by the existence
 }
 
-// value returns a file's value, or kv.ErrNotFound. It brings memory as far up to date as the store allows in time, and answers from there.
+// value returns a file's value, or kv.ErrNotFound. It brings memory as far up to date as the store
+// allows in time, and answers from there.
 func (s *Storage) value(ctx context.Context, name string, n need) ([]byte, error) {
 	if value := s.locks.heldBack(name); value != nil {
 		return value, nil
@@ -100,8 +101,8 @@ func (s *Storage) whileHeld(ctx context.Context, name string, do func(context.Co
 	return err
 }
 
-// refresh fetches a file from the quorum, or otherwise from a member's copy. It returns the error of the quorum.
-// If optional is set, it may leave a known certificate as it is.
+// refresh fetches a file from the quorum, or otherwise from a member's copy. It returns the error
+// of the quorum. If optional is set, it may leave a known certificate as it is.
 func (s *Storage) refresh(ctx context.Context, name string, optional bool) (fresh bool, err error) {
 	patience := copyPatience
 	known := serving(name) && s.memory.get(name).rev > 0
@@ -121,8 +122,8 @@ func (s *Storage) refresh(ctx context.Context, name string, optional bool) (fres
 	return err == nil, err
 }
 
-// notePair records whether the first file of a pair was answered without the quorum. The caller loads the other one next,
-// and a newer version of that would not match.
+// notePair records whether the first file of a pair was answered without the quorum. The caller
+// loads the other one next, and a newer version of that would not match.
 func (s *Storage) notePair(name string, fresh bool) {
 	if fresh || s.memory.get(name).value == nil {
 		s.oldPairs.Delete(sibling(name, ""))
@@ -131,14 +132,16 @@ func (s *Storage) notePair(name string, fresh bool) {
 	}
 }
 
-// completesOldPair reports whether memory should answer, because it has just answered for the first file of that pair.
+// completesOldPair reports whether memory should answer, because it has just answered for the first
+// file of that pair.
 func (s *Storage) completesOldPair(name string) bool {
 	at, noted := s.oldPairs.Load(sibling(name, ""))
 	return noted && time.Since(at.(time.Time)) < time.Second && bundle(name) != nil && !opensPair(name) && s.memory.get(name).value != nil
 }
 
-// fetch reads a file into memory. It reads the whole bundle at one revision, so that memory never has a key beside another's certificate.
-// The copy of a member that has not joined or been restored has at most emptyRevision, and leaves the file unknown.
+// fetch reads a file into memory. It reads the whole bundle at one revision, so that memory never
+// has a key beside another's certificate. The copy of a member that has not joined or been restored
+// has at most emptyRevision, and leaves the file unknown.
 func (s *Storage) fetch(ctx context.Context, name string, from *source) error {
 	values, keys := bundle(name), kv.Prefix(files+sibling(name, "."))
 	if values == nil {
@@ -160,8 +163,9 @@ func (s *Storage) fetch(ctx context.Context, name string, from *source) error {
 	return nil
 }
 
-// readDir calls do with the options of a linearizable read, or with those for a member's copy that has this process's writes.
-// That copy's answer counts below certificates/ and ocsp/, and otherwise only if it is a hit and the call is not a list.
+// readDir calls do with the options of a linearizable read, or with those for a member's copy that
+// has this process's writes. That copy's answer counts below certificates/ and ocsp/, and otherwise
+// only if it is a hit and the call is not a list.
 func (s *Storage) readDir(ctx context.Context, name string, list bool, do func(context.Context, kv.ReadOption) error) error {
 	current := func(ctx context.Context) error { return do(ctx, s.quorum.age) }
 	local := func(ctx context.Context) error {

@@ -8,10 +8,12 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// Reencrypt writes every file again with the first key of Cipher. Files keep their content and their time, and the servers
-// can go on using them. It stops at a file that it cannot decrypt. If it fails, call it again.
+// Reencrypt writes every file again with the first key of Cipher. Files keep their content and
+// their time, and the servers can go on using them. It stops at a file that it cannot decrypt. If
+// it fails, call it again.
 //
-// It may leave out a file that is stored meanwhile, so all servers must have the same first key before you call it.
+// It may leave out a file that is stored meanwhile, so all servers must have the same first key
+// before you call it.
 func (s *Storage) Reencrypt(ctx context.Context) error {
 	if s.Cipher == nil {
 		return fmt.Errorf("%w: Reencrypt needs a Cipher", kv.ErrInvalidConfig)
@@ -31,7 +33,8 @@ func (s *Storage) Reencrypt(ctx context.Context) error {
 	return nil
 }
 
-// reencryptAttempts is how often Reencrypt tries a file before it leaves the file to the server that keeps storing it.
+// reencryptAttempts is how often Reencrypt tries a file before it leaves the file to the server
+// that keeps storing it.
 const reencryptAttempts = 3
 
 func (s *Storage) reencrypt(ctx context.Context, key string) error {

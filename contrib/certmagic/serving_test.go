@@ -14,7 +14,8 @@ import (
 	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
-// dueSoon returns an on-demand configuration with two issuers, whose certificates are due 8 s after their order.
+// dueSoon returns an on-demand configuration with two issuers, whose certificates are due 8 s after
+// their order.
 func dueSoon(t *testing.T, s certmagic.Storage, ca *issuer) (cfg *certmagic.Config) {
 	cache := certmagic.NewCache(certmagic.CacheOptions{Logger: zap.NewNop(), GetConfigForCert: func(certmagic.Certificate) (*certmagic.Config, error) { return cfg, nil }})
 	t.Cleanup(cache.Stop)
@@ -22,7 +23,8 @@ func dueSoon(t *testing.T, s certmagic.Storage, ca *issuer) (cfg *certmagic.Conf
 		Logger: zap.NewNop(), OnDemand: &certmagic.OnDemandConfig{}, RenewalWindowRatio: 0.999999})
 }
 
-// sites numbers the names of tests that run in parallel, because certmagic has global state for each name.
+// sites numbers the names of tests that run in parallel, because certmagic has global state for
+// each name.
 var sites atomic.Int64
 
 func TestHandshakesGoOnWithADueCertificate(t *testing.T) {
@@ -54,7 +56,8 @@ func TestHandshakesGoOnWithADueCertificate(t *testing.T) {
 	})
 }
 
-// Maintenance makes these calls for each certificate that is due, under a lock that all handshakes can come to wait for.
+// Maintenance makes these calls for each certificate that is due, under a lock that all handshakes
+// can come to wait for.
 func TestMaintenanceIsBrief(t *testing.T) {
 	sweep.Heavy(t)
 	test := func(t *testing.T, s *replkvcertmagic.Storage, trouble func()) {
@@ -91,7 +94,8 @@ func TestMaintenanceIsBrief(t *testing.T) {
 	}
 }
 
-// A server that starts without its store misses the certificate, and must find it later instead of ordering it.
+// A server that starts without its store misses the certificate, and must find it later instead of
+// ordering it.
 func TestFalseMissCausesNoOrder(t *testing.T) {
 	sweep.Heavy(t)
 	withServers(t, func(t *testing.T, c *servers) {

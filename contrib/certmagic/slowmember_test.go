@@ -123,7 +123,8 @@ func TestReloadDuringOutageDuringOrder(t *testing.T) {
 	}
 }
 
-// A server starts with a copy from before a renewal that ended long ago, and catches up between the loads of key and certificate.
+// A server starts with a copy from before a renewal that ended long ago, and catches up between the
+// loads of key and certificate.
 func TestCatchingUpMixesNoPair(t *testing.T) {
 	for _, catchesUp := range []bool{false, true} {
 		t.Run(fmt.Sprint(catchesUp), func(t *testing.T) {

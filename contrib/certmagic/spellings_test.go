@@ -13,8 +13,9 @@ import (
 	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
-// certmagic locks a name as it is spelled: in Unicode when a program manages it, and in Punycode when the cache renews it.
-// Here one renewal succeeds while another holds the other lock, and then saves nothing, as after a refusal by the authority.
+// certmagic locks a name as it is spelled: in Unicode when a program manages it, and in Punycode
+// when the cache renews it. Here one renewal succeeds while another holds the other lock, and then
+// saves nothing, as after a refusal by the authority.
 func TestRenewalsInTwoSpellingsLeaveAPair(t *testing.T) {
 	sweep.Heavy(t)
 	const ascii = "xn--bcher-kva.test"

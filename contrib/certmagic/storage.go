@@ -6,13 +6,16 @@
 //
 // # Without a quorum
 //
-// A Storage keeps the files that it has read or written in memory. If the store does not answer in time, reads use a member's copy or
-// that memory, whichever is newer. So a server keeps serving its sites, and reads its own writes. Reads below certificates/ and ocsp/
-// then also answer with [fs.ErrNotExist], because certmagic gives up on any other error. Other reads answer only with a file that exists,
-// because Caddy would overwrite its root after a false miss. Most other calls wait until the quorum is back or their context is done.
+// A Storage keeps the files that it has read or written in memory. If the store does not answer in
+// time, reads use a member's copy or that memory, whichever is newer. So a server keeps serving its
+// sites, and reads its own writes. Reads below certificates/ and ocsp/ then also answer with
+// [fs.ErrNotExist], because certmagic gives up on any other error. Other reads answer only with a
+// file that exists, because Caddy would overwrite its root after a false miss. Most other calls
+// wait until the quorum is back or their context is done.
 //
-// The reads of a caller that holds a lock are linearizable. So use one Storage for each store in a process. The exception is
-// an authority's key, for a second after its certificate was read without the quorum: the two must match.
+// The reads of a caller that holds a lock are linearizable. So use one Storage for each store in a
+// process. The exception is an authority's key, for a second after its certificate was read without
+// the quorum: the two must match.
 package replkvcertmagic
 
 import (
@@ -35,16 +38,18 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// files is the prefix of each file's key. Its value is the time of the write in RFC 3339, a line feed, and the content.
-// Storage.Cipher encrypts that value as a whole.
+// files is the prefix of each file's key. Its value is the time of the write in RFC 3339, a line
+// feed, and the content. Storage.Cipher encrypts that value as a whole.
 const files = "files/"
 
 // Storage is safe for concurrent use.
 type Storage struct {
-	// Logger is told why a call waits for long, and when reads do without the store. The default is [slog.Default]. Set it before the first call.
+	// Logger is told why a call waits for long, and when reads do without the store. The default is
+	// [slog.Default]. Set it before the first call.
 	Logger *slog.Logger
 
-	// Cipher encrypts each file. Set it before the first call. A file that it cannot decrypt is an error, and so is an encrypted file without a Cipher.
+	// Cipher encrypts each file. Set it before the first call. A file that it cannot decrypt is an
+	// error, and so is an encrypted file without a Cipher.
 	Cipher *encrypt.Cipher
 
 	store        concurrency.Store
@@ -64,7 +69,8 @@ var (
 	_ certmagic.LockLeaseRenewer = (*Storage)(nil)
 )
 
-// New returns a Storage that uses the keys below "files/" and "locks/" in a store, such as a *replkv.DB or a *client.Client.
+// New returns a Storage that uses the keys below "files/" and "locks/" in a store, such as a
+// *replkv.DB or a *client.Client.
 func New(store concurrency.Store) *Storage {
 	return &Storage{store: store, quorum: source{store: store, age: kv.MaxStaleness(0)}, copy: source{store: store, age: kv.Local()},
 		locks: locks{held: map[string]*lock{}, orphans: draft{}}}
@@ -72,7 +78,8 @@ func New(store concurrency.Store) *Storage {
 
 func (s *Storage) String() string { return "replkv" }
 
-// clean returns a name without empty or relative parts, as a file system would see it. The root is "".
+// clean returns a name without empty or relative parts, as a file system would see it. The root is
+// "".
 func clean(name string) string { return path.Clean("/" + name)[1:] }
 
 // below returns the prefix of the keys in a directory.
@@ -107,8 +114,8 @@ func (s *Storage) decode(item kv.Item) (modified time.Time, content []byte, err 
 	return modified, content, nil
 }
 
-// checkKey returns an error if this process has seen one of the files, and lacks its key. After any error of Load,
-// certmagic replaces a staple, and Caddy deletes the keys of Encrypted Client Hello.
+// checkKey returns an error if this process has seen one of the files, and lacks its key. After any
+// error of Load, certmagic replaces a staple, and Caddy deletes the keys of Encrypted Client Hello.
 func (s *Storage) checkKey(names ...string) error {
 	for _, name := range names {
 		if known := s.memory.get(name).value; known != nil {
@@ -120,8 +127,10 @@ func (s *Storage) checkKey(names ...string) error {
 	return nil
 }
 
-// Store writes a file. Under the lock of a site, its key, certificate and metadata reach the other servers together, with the last of them.
-// So do the certificate and the key of Caddy's own authority: once a certificate below pki/authorities/ has been loaded, a new one is written only with its key.
+// Store writes a file. Under the lock of a site, its key, certificate and metadata reach the other
+// servers together, with the last of them. So do the certificate and the key of Caddy's own
+// authority: once a certificate below pki/authorities/ has been loaded, a new one is written only
+// with its key.
 func (s *Storage) Store(ctx context.Context, name string, content []byte) (err error) {
 	if name = clean(name); name == "" {
 		return failed("store", name, fs.ErrInvalid)
@@ -151,8 +160,9 @@ func (s *Storage) Store(ctx context.Context, name string, content []byte) (err e
 	return failed("store", name, err)
 }
 
-// Delete removes a file, or a directory with all that it contains. It refuses the root, files that it has failed to
-// decrypt, and a certificate after the loss of the lock under which certmagic has decided to delete it.
+// Delete removes a file, or a directory with all that it contains. It refuses the root, files that
+// it has failed to decrypt, and a certificate after the loss of the lock under which certmagic has
+// decided to delete it.
 func (s *Storage) Delete(ctx context.Context, name string) error {
 	if name = clean(name); name == "" {
 		return failed("delete", name, fs.ErrInvalid)
@@ -192,7 +202,8 @@ func (s *Storage) write(ctx context.Context, name string, guards []kv.Compare, c
 	return s.quorum.await(ctx, do)
 }
 
-// commit runs t with the changes as its Then. Every write of a file goes through it, so that memory has them all.
+// commit runs t with the changes as its Then. Every write of a file goes through it, so that memory
+// has them all.
 func (s *Storage) commit(ctx context.Context, t kv.Txn, changes draft) (kv.TxnResult, error) {
 	t.Then = changes.ops()
 	seen, _ := s.memory.revisions()
@@ -221,7 +232,8 @@ func (s *Storage) Load(ctx context.Context, name string) ([]byte, error) {
 
 func (s *Storage) load(ctx context.Context, name string) (content []byte, err error) {
 	n := need{content: true}
-	// Maintenance must not wait, and has no deadline. A handshake loads only a certificate that its server lacks, and would order one after a miss.
+	// Maintenance must not wait, and has no deadline. A handshake loads only a certificate that its
+	// server lacks, and would order one after a miss.
 	if _, limited := ctx.Deadline(); within(name, "ocsp") || (serving(name) && handshake(ctx) == nil && !limited) {
 		n.unknown = kv.ErrNotFound
 	}
@@ -234,8 +246,9 @@ func (s *Storage) load(ctx context.Context, name string) (content []byte, err er
 
 // Exists reports whether a file or a directory exists. It is also false after an error.
 //
-// If neither the store nor a copy answers during a handshake, it is true for the files of a certificate that this Storage has
-// never read. certmagic then asks about a certificate in its cache, and would hold up the handshake for a new order.
+// If neither the store nor a copy answers during a handshake, it is true for the files of a
+// certificate that this Storage has never read. certmagic then asks about a certificate in its
+// cache, and would hold up the handshake for a new order.
 func (s *Storage) Exists(ctx context.Context, name string) bool {
 	if name = clean(name); name == "" {
 		return true
@@ -260,7 +273,8 @@ func (s *Storage) Exists(ctx context.Context, name string) bool {
 	}) == nil
 }
 
-// Stat describes a file or a directory. A directory has the time of its newest file, by the clock of the server that wrote it.
+// Stat describes a file or a directory. A directory has the time of its newest file, by the clock
+// of the server that wrote it.
 func (s *Storage) Stat(ctx context.Context, name string) (info certmagic.KeyInfo, err error) {
 	key := name
 	name = clean(name)
@@ -302,8 +316,9 @@ func (s *Storage) Stat(ctx context.Context, name string) (info certmagic.KeyInfo
 	return info, failed("stat", name, err)
 }
 
-// List returns the files and directories in a directory, in order. A directory exists only while it contains a file.
-// Without a quorum, it waits only below acme/ and ech/. Elsewhere, it fails after 5 s if no member's copy can answer.
+// List returns the files and directories in a directory, in order. A directory exists only while it
+// contains a file. Without a quorum, it waits only below acme/ and ech/. Elsewhere, it fails after
+// 5 s if no member's copy can answer.
 func (s *Storage) List(ctx context.Context, name string, recursive bool) (names []string, err error) {
 	name = clean(name)
 	defer s.watch("list", name)()

@@ -13,8 +13,9 @@ var ErrNotLeader = errors.New("this replica does not lead")
 
 // Elector implements gocron.Elector. It is safe for concurrent use.
 //
-// It promises only that there is one leader at a time. gocron does not tell it which tick is due, so a new leader with a late
-// clock repeats a tick of the old one. It also does not stop a job whose replica has lost the leadership.
+// It promises only that there is one leader at a time. gocron does not tell it which tick is due,
+// so a new leader with a late clock repeats a tick of the old one. It also does not stop a job
+// whose replica has lost the leadership.
 type Elector struct {
 	store concurrency.Store
 
@@ -23,8 +24,8 @@ type Elector struct {
 	closed bool
 }
 
-// NewElector returns an Elector that uses the keys below "leader/". The first replica that asks becomes the leader. If it
-// dies, another takes over at its first tick that is 15 s later.
+// NewElector returns an Elector that uses the keys below "leader/". The first replica that asks
+// becomes the leader. If it dies, another takes over at its first tick that is 15 s later.
 func NewElector(store concurrency.Store) *Elector {
 	return &Elector{store: store, slot: make(chan struct{}, 1)}
 }
@@ -38,7 +39,8 @@ func (e *Elector) enter(ctx context.Context) error {
 	}
 }
 
-// IsLeader returns nil if the store confirms that this replica leads. It waits at most 5 s for the store.
+// IsLeader returns nil if the store confirms that this replica leads. It waits at most 5 s for the
+// store.
 func (e *Elector) IsLeader(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -46,7 +48,8 @@ func (e *Elector) IsLeader(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// A process that was paused may not have noticed a loss yet. All jobs of a tick ask at once, so this takes no slot.
+	// A process that was paused may not have noticed a loss yet. All jobs of a tick ask at once, so
+	// this takes no slot.
 	res, err := e.store.Txn(ctx, kv.Txn{If: []kv.Compare{held.IsOwner()}})
 	if err == nil && !res.Succeeded {
 		_, err = e.campaign(ctx, held)
@@ -54,7 +57,8 @@ func (e *Elector) IsLeader(ctx context.Context) error {
 	return err
 }
 
-// campaign returns the lock that this replica believes to hold, unless that is lost. Otherwise it tries to get one.
+// campaign returns the lock that this replica believes to hold, unless that is lost. Otherwise it
+// tries to get one.
 func (e *Elector) campaign(ctx context.Context, lost *concurrency.Lock) (_ *concurrency.Lock, err error) {
 	if err := e.enter(ctx); err != nil {
 		return nil, err
@@ -74,7 +78,8 @@ func (e *Elector) campaign(ctx context.Context, lost *concurrency.Lock) (_ *conc
 	return e.lock, err
 }
 
-// Close lets another replica lead at once. Call it after the scheduler's Shutdown, and before the store is closed.
+// Close lets another replica lead at once. Call it after the scheduler's Shutdown, and before the
+// store is closed.
 func (e *Elector) Close(ctx context.Context) error {
 	e.slot <- struct{}{} // IsLeader returns within its patience
 	defer func() { <-e.slot }()

@@ -35,7 +35,8 @@ type run struct {
 	tick    time.Time
 }
 
-// killFirst runs a job on three replicas with skewed clocks. Halfway, it kills the one that has run it so far, which also leads the store.
+// killFirst runs a job on three replicas with skewed clocks. Halfway, it kills the one that has run
+// it so far, which also leads the store.
 func killFirst(t *testing.T, option func(c *replkvtest.Cluster, replica int) gocron.SchedulerOption) (runs []run) {
 	c := replkvtest.NewCluster(t, 3)
 	c.Lead(0)

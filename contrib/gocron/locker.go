@@ -1,4 +1,5 @@
-// Package replkvgocron lets the replicas of a program share the jobs of github.com/go-co-op/gocron/v2.
+// Package replkvgocron lets the replicas of a program share the jobs of
+// github.com/go-co-op/gocron/v2.
 //
 // With a [Locker], each tick of a job runs on one replica at most:
 //
@@ -24,7 +25,8 @@ import (
 // patience limits each call on the store. It is long enough for the election of a leader.
 const patience = 5 * time.Second
 
-// These errors mean that another replica has taken the tick. gocron passes them to its listener AfterLockError.
+// These errors mean that another replica has taken the tick. gocron passes them to its listener
+// AfterLockError.
 var (
 	ErrTooSoon = errors.New("the job has started less than the least interval ago")
 	ErrRunning = errors.New("the job is running")
@@ -36,15 +38,19 @@ type Locker struct {
 	interval time.Duration
 }
 
-// NewLocker returns a Locker that refuses a job while it runs, and for the given interval after each start. It uses the keys below "started/" and "running/".
+// NewLocker returns a Locker that refuses a job while it runs, and for the given interval after
+// each start. It uses the keys below "started/" and "running/".
 //
-// No tick runs twice while the replicas reach it within the interval of each other. That is the skew of their clocks, plus any time that a job waits
-// in gocron's queue. The interval must be shorter than the time between two ticks, and is cut to 29 days. The store measures it while it has a leader.
+// No tick runs twice while the replicas reach it within the interval of each other. That is the
+// skew of their clocks, plus any time that a job waits in gocron's queue. The interval must be
+// shorter than the time between two ticks, and is cut to 29 days. The store measures it while it
+// has a leader.
 func NewLocker(store concurrency.Store, interval time.Duration) *Locker {
 	return &Locker{store, min(interval, kv.MaxLeaseTTL-24*time.Hour)}
 }
 
-// Lock returns an error unless this replica may run the job. It never waits for another replica, and at most 5 s for the store.
+// Lock returns an error unless this replica may run the job. It never waits for another replica,
+// and at most 5 s for the store.
 func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	if l.interval <= 0 {
 		return nil, fmt.Errorf("%w: the least interval is %v, but must be positive", kv.ErrInvalidArgument, l.interval)
@@ -63,7 +69,8 @@ func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	// The key outlasts the interval by the longest time that a call can be late. So if it is absent, the start was long enough before the tick.
+	// The key outlasts the interval by the longest time that a call can be late. So if it is
+	// absent, the start was long enough before the tick.
 	start := kv.SetOp(started, nil)
 	start.TTL = l.interval + patience
 	res, err := l.store.Txn(ctx, kv.Txn{If: []kv.Compare{kv.RevisionIs(started, last)}, Then: []kv.Op{start},
@@ -81,7 +88,8 @@ func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	return lock{running}, nil
 }
 
-// lastStart returns the revision of a job's key, or 0 if it is absent. It returns ErrTooSoon unless the key was written at least the interval before the tick.
+// lastStart returns the revision of a job's key, or 0 if it is absent. It returns ErrTooSoon unless
+// the key was written at least the interval before the tick.
 func (l *Locker) lastStart(ctx context.Context, key string, tick time.Time) (kv.Revision, error) {
 	item, err := l.store.Get(ctx, key)
 	if err == nil {

@@ -71,7 +71,8 @@ func TestWrongKeyIsNoMiss(t *testing.T) {
 	}
 }
 
-// TestEncryptionRollout follows the README. In each step, replicas with the earlier and the later keys share the sessions.
+// TestEncryptionRollout follows the README. In each step, replicas with the earlier and the later
+// keys share the sessions.
 func TestEncryptionRollout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := replkvtest.Open(t)

@@ -14,11 +14,13 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// A session's key is its token. Its value is the deadline in RFC 3339, a line feed, and the data. The key's TTL only frees the
-// space, because it does not count the time that the store is down. Delete replaces the value by loggedOut, which is never encrypted.
+// A session's key is its token. Its value is the deadline in RFC 3339, a line feed, and the data.
+// The key's TTL only frees the space, because it does not count the time that the store is down.
+// Delete replaces the value by loggedOut, which is never encrypted.
 //
-// An encrypted session has the key hashed(token) instead. Its value also begins with the token, quoted as in Go, and a line feed.
-// While encryption is being turned on or off, a session can be under either key. Each write moves it to the writer's key.
+// An encrypted session has the key hashed(token) instead. Its value also begins with the token,
+// quoted as in Go, and a line feed. While encryption is being turned on or off, a session can be
+// under either key. Each write moves it to the writer's key.
 const loggedOut = "logged out"
 
 type session struct {
@@ -38,7 +40,8 @@ func hashed(token string) string {
 
 func (s *Store) encrypts() bool { return s.Cipher != nil && encrypt.IsEncrypted(s.Cipher.Encrypt(nil)) }
 
-// places returns the key under which this Store writes a session, and the one under which another Store may have written it.
+// places returns the key under which this Store writes a session, and the one under which another
+// Store may have written it.
 func (s *Store) places(token string) (key, other string) {
 	if s.encrypts() {
 		return hashed(token), token

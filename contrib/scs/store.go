@@ -17,24 +17,29 @@ import (
 )
 
 const (
-	// leastLogout is how long a logout is remembered at least. With an idle timeout, a request can commit a session after its stored deadline.
+	// leastLogout is how long a logout is remembered at least. With an idle timeout, a request can
+	// commit a session after its stored deadline.
 	leastLogout = 24 * time.Hour
 	// longestToken is far above the 43 bytes of scs's tokens, and far below the limit for keys.
 	longestToken = 512
-	// neighbours is how many sessions a commit without a TTL looks at, to delete those that have ended.
+	// neighbours is how many sessions a commit without a TTL looks at, to delete those that have
+	// ended.
 	neighbours = 8
 )
 
-// Store implements scs.Store, scs.CtxStore, scs.IterableStore and scs.IterableCtxStore. It is safe for concurrent use.
+// Store implements scs.Store, scs.CtxStore, scs.IterableStore and scs.IterableCtxStore. It is safe
+// for concurrent use.
 type Store struct {
-	// Cipher encrypts each session. Its key in the store is then a hash of its token. Set Cipher before the first call.
-	// A session that it cannot decrypt is an error, and so is an encrypted session without a Cipher.
+	// Cipher encrypts each session. Its key in the store is then a hash of its token. Set Cipher
+	// before the first call. A session that it cannot decrypt is an error, and so is an encrypted
+	// session without a Cipher.
 	Cipher *encrypt.Cipher
 
 	keys kv.KV
 }
 
-// New returns a Store that uses all keys of a store, such as a Sub of a *replkv.DB or of a *client.Client.
+// New returns a Store that uses all keys of a store, such as a Sub of a *replkv.DB or of a
+// *client.Client.
 func New(keys kv.KV) *Store { return &Store{keys: keys} }
 
 func valid(token string) bool { return token != "" && len(token) <= longestToken }
@@ -51,8 +56,8 @@ func (s *Store) FindCtx(ctx context.Context, token string) (_ []byte, _ bool, er
 	return found.data, true, nil
 }
 
-// CommitCtx saves a session until expiry. It does nothing for a token that has been deleted, so that a request that was in
-// flight cannot undo a logout.
+// CommitCtx saves a session until expiry. It does nothing for a token that has been deleted, so
+// that a request that was in flight cannot undo a logout.
 func (s *Store) CommitCtx(ctx context.Context, token string, data []byte, expiry time.Time) error {
 	ttl := min(max(time.Until(expiry), 0), kv.MaxLongLeaseTTL-kv.MinLeaseTTL) + kv.MinLeaseTTL
 	if latest := time.Now().Add(ttl); expiry.After(latest) { // RFC 3339 ends with the year 9999
@@ -77,8 +82,8 @@ func unlessLoggedOut(key string, ops ...kv.Op) kv.Txn {
 	return kv.Txn{If: []kv.Compare{kv.ValueIs(key, []byte(loggedOut))}, Else: ops}
 }
 
-// sweep deletes the ended sessions without a TTL among the neighbours of a key. Tokens are random, so
-// each new session looks at others. A failure leaves them to a later sweep.
+// sweep deletes the ended sessions without a TTL among the neighbours of a key. Tokens are random,
+// so each new session looks at others. A failure leaves them to a later sweep.
 func (s *Store) sweep(ctx context.Context, key string) {
 	for item, err := range s.keys.Scan(ctx, kv.All().After(key), kv.Limit(neighbours)) {
 		// The margin keeps one machine's wrong clock from ending the sessions of all.
@@ -88,7 +93,8 @@ func (s *Store) sweep(ctx context.Context, key string) {
 	}
 }
 
-// DeleteCtx ends a session. The token stays unusable until the session's deadline, but at least for a day and at most for 30.
+// DeleteCtx ends a session. The token stays unusable until the session's deadline, but at least for
+// a day and at most for 30.
 func (s *Store) DeleteCtx(ctx context.Context, token string) error {
 	if !valid(token) || (s.Cipher != nil && strings.HasPrefix(token, hashPrefix)) { // a hash from a backup is no token
 		return nil

@@ -28,7 +28,8 @@ type replica struct {
 	stop  func()
 }
 
-// TestRollingDeploy replaces three replicas under load by a release with another index, and goes back.
+// TestRollingDeploy replaces three replicas under load by a release with another index, and goes
+// back.
 func TestRollingDeploy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := replkvtest.NewCluster(t, 3, replkvtest.WithConfig(func(_ int, cfg *replkv.Config) { cfg.ElectionTimeout = time.Second }))

@@ -1,5 +1,6 @@
-// Command accounts is a web service with a unique index, a paged listing, a queue, a periodic job and a bulk import. It
-// survives a rolling deploy that adds an index. It has no authentication, and listens only on loopback.
+// Command accounts is a web service with a unique index, a paged listing, a queue, a periodic job
+// and a bulk import. It survives a rolling deploy that adds an index. It has no authentication, and
+// listens only on loopback.
 //
 //	go run ./examples/accounts
 //	curl localhost:8080/accounts -d '{"email": "ann@example.com", "name": "Ann"}'
@@ -82,7 +83,8 @@ func main() {
 	}
 }
 
-// run serves until ctx is done or a part fails. Then it finishes requests and jobs, and only after that stops the store.
+// run serves until ctx is done or a part fails. Then it finishes requests and jobs, and only after
+// that stops the store.
 func (s *service) run(ctx context.Context, l net.Listener) error {
 	if err := errors.Join(s.db.Ready(ctx), s.accounts.Build(ctx)); err != nil {
 		return errors.Join(err, l.Close(), s.db.Close())
@@ -118,7 +120,8 @@ func (s *service) count(ctx context.Context, _ *queue.Job[struct{}]) error {
 	return err
 }
 
-// greet is where a real service would send a mail. If it returned an error, the job would run again.
+// greet is where a real service would send a mail. If it returned an error, the job would run
+// again.
 func greet(_ context.Context, job *queue.Job[account]) error {
 	log.Printf("welcome, %q", job.Value.Email)
 	return nil

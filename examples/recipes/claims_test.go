@@ -109,8 +109,8 @@ func TestShipClaims(t *testing.T) {
 	})
 }
 
-// TestSettingsClaims checks that use never sees a part of the settings or of a transaction, and that a
-// damaged copy does not keep the process from getting its settings.
+// TestSettingsClaims checks that use never sees a part of the settings or of a transaction, and
+// that a damaged copy does not keep the process from getting its settings.
 func TestSettingsClaims(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, file := replkvtest.Open(t), filepath.Join(t.TempDir(), "settings")
@@ -146,8 +146,8 @@ func TestSettingsClaims(t *testing.T) {
 	})
 }
 
-// TestOnceClaims starts a task on all members. The first one to run it dies, the second one completes it,
-// and the third one skips it.
+// TestOnceClaims starts a task on all members. The first one to run it dies, the second one
+// completes it, and the third one skips it.
 func TestOnceClaims(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, due := replkvtest.NewCluster(t, 3), time.Now()

@@ -13,7 +13,8 @@ import (
 	"github.com/replkv/replkv/replkvtest"
 )
 
-// TestMigrateSurvivesCrashes kills the store again and again, and removes the whole history each time.
+// TestMigrateSurvivesCrashes kills the store again and again, and removes the whole history each
+// time.
 func TestMigrateSurvivesCrashes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := replkvtest.NewCluster(t, 1)

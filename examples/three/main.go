@@ -1,5 +1,5 @@
-// Command three is the whole program for the README's cluster. Run it on three machines, with the same list of
-// members and the same secret.
+// Command three is the whole program for the README's cluster. Run it on three machines, with the
+// same list of members and the same secret.
 package main
 
 import (

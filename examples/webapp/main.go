@@ -1,5 +1,5 @@
-// Command webapp is a web application with logins and a scheduled job, whose replicas need no Redis. Run it three times, with
-// the same list of members and the same REPLKV_SECRET:
+// Command webapp is a web application with logins and a scheduled job, whose replicas need no
+// Redis. Run it three times, with the same list of members and the same REPLKV_SECRET:
 //
 //	webapp -id a -http 127.0.0.1:8001 -peers a=127.0.0.1:7001,b=127.0.0.1:7002,c=127.0.0.1:7003
 //

@@ -1,5 +1,6 @@
-// Package bridge is all that the libraries in the other modules may import from internal/. A program can combine them
-// with a later release of this module, so this package only grows, and tools/compat checks that.
+// Package bridge is all that the libraries in the other modules may import from internal/. A
+// program can combine them with a later release of this module, so this package only grows, and
+// tools/compat checks that.
 package bridge
 
 import (
@@ -32,16 +33,17 @@ func (d *Door) store() Store { return d.s }
 // Store is an open store.
 type Store interface {
 	Logger() *slog.Logger
-	// LiveBytes returns the size of the files that hold the current state, or 0 after Close. It does
-	// not wait for the disk.
+	// LiveBytes returns the size of the files that hold the current state, or 0 after Close. It
+	// does not wait for the disk.
 	LiveBytes() int64
-	// NextLeaseKey returns the lowest key of a lease that is not below from, according to this member's
-	// state. It returns "" if there is none.
+	// NextLeaseKey returns the lowest key of a lease that is not below from, according to this
+	// member's state. It returns "" if there is none.
 	NextLeaseKey(ctx context.Context, id kv.LeaseID, from string) (string, error)
-	// Events returns the events at a revision that this member has applied, with their previous items. Unlike
-	// a watch, it does not count towards Config.MaxWatches.
+	// Events returns the events at a revision that this member has applied, with their previous
+	// items. Unlike a watch, it does not count towards Config.MaxWatches.
 	Events(ctx context.Context, rev kv.Revision) ([]kv.Event, error)
-	// Reclaim removes the compacted history from this member's files, and returns when the space is free.
+	// Reclaim removes the compacted history from this member's files, and returns when the space is
+	// free.
 	Reclaim(ctx context.Context) error
 	// Ready returns the verdict as an error if the probe /readyz of DB.HealthHandler fails.
 	Ready(ctx context.Context) error
@@ -49,24 +51,28 @@ type Store interface {
 	Corruption() error
 	// ElectionTimeout returns Config.ElectionTimeout, or its default.
 	ElectionTimeout() time.Duration
-	// History returns the compacted and the newest revision of this member's state. It is much faster than DB.Status.
+	// History returns the compacted and the newest revision of this member's state. It is much
+	// faster than DB.Status.
 	History() (compacted, newest kv.Revision)
 	// Filled reports whether this member's state has come as far as its admission to the cluster.
 	Filled() bool
-	// KeepAgedEvents makes compactions by age keep one more revision, so that they never remove the newest events.
+	// KeepAgedEvents makes compactions by age keep one more revision, so that they never remove the
+	// newest events.
 	KeepAgedEvents()
 	// RequireAdd makes this member, while it leads, admit only members that an operator has added.
 	RequireAdd()
-	// WatchCertificate treats the expiry of another certificate like that of Config.PeerTLS, until ctx is done.
+	// WatchCertificate treats the expiry of another certificate like that of Config.PeerTLS, until
+	// ctx is done.
 	WatchCertificate(ctx context.Context, file string, cfg *tls.Config, cas func() *x509.CertPool)
 	// Freeze returns this member's current state. It needs no quorum.
 	Freeze(ctx context.Context) (Frozen, error)
 }
 
-// Changes is a further part of each Store. It is separate, because an interface of a release must not gain methods.
+// Changes is a further part of each Store. It is separate, because an interface of a release must
+// not gain methods.
 type Changes interface {
-	// ChangedKeys returns the keys in r that were set or deleted after one revision, up to and including another that this
-	// member has applied. ok is false if there are more than most.
+	// ChangedKeys returns the keys in r that were set or deleted after one revision, up to and
+	// including another that this member has applied. ok is false if there are more than most.
 	ChangedKeys(ctx context.Context, r kv.Range, after, through kv.Revision, most int) (keys []string, ok bool, err error)
 }
 
@@ -75,15 +81,16 @@ func ChangesOf(s Store) Changes { return s.(Changes) }
 
 // Admission is a further part of each Store.
 type Admission interface {
-	// RequireAddIf is like Store.RequireAdd, but the leader calls required at each join. An error refuses that attempt.
+	// RequireAddIf is like Store.RequireAdd, but the leader calls required at each join. An error
+	// refuses that attempt.
 	RequireAddIf(required func(context.Context) (bool, error))
 }
 
 // AdmissionOf returns that part of s.
 func AdmissionOf(s Store) Admission { return s.(Admission) }
 
-// Auditor is a further part of each Store. It writes the audit log, whose lines name the caller of ctx. A message must be a
-// constant, and no argument may contain a value or a password.
+// Auditor is a further part of each Store. It writes the audit log, whose lines name the caller of
+// ctx. A message must be a constant, and no argument may contain a value or a password.
 type Auditor interface {
 	// Administered logs a change to the cluster or its users.
 	Administered(ctx context.Context, message string, args ...any)
@@ -91,7 +98,8 @@ type Auditor interface {
 	Refused(ctx context.Context, message string, args ...any)
 	// Bulk logs that many keys were read or deleted, at a limited rate.
 	Bulk(ctx context.Context, message string, args ...any)
-	// WithUser adds the attribute "user" to the lines of ctx, also to those of the store's own methods, unless name returns "".
+	// WithUser adds the attribute "user" to the lines of ctx, also to those of the store's own
+	// methods, unless name returns "".
 	WithUser(ctx context.Context, name func() string) context.Context
 	// Handshake logs the error of a server's TLS handshake, at a limited rate.
 	Handshake(from net.Addr, err error)
@@ -103,13 +111,14 @@ func AuditorOf(s Store) Auditor { return s.(Auditor) }
 // ManyKeys is how many keys a call must return to be logged with Auditor.Bulk.
 const ManyKeys = 1000
 
-// Frozen is a state that neither writes nor compactions change. It keeps old files on disk until Close.
+// Frozen is a state that neither writes nor compactions change. It keeps old files on disk until
+// Close.
 type Frozen interface {
 	Revision() kv.Revision
 	// Items returns all items in the order of their keys.
 	Items(ctx context.Context) iter.Seq2[kv.Item, error]
-	// Leases returns the leases without their keys. They may be slightly newer than the items. If it cannot read them,
-	// Items yields the error.
+	// Leases returns the leases without their keys. They may be slightly newer than the items. If
+	// it cannot read them, Items yields the error.
 	//
 	// Deprecated: Its memory grows with the keys that have a TTL. Use LeasesOf.
 	Leases() []kv.LeaseInfo
@@ -118,7 +127,8 @@ type Frozen interface {
 
 // Leases is a further part of each Frozen.
 type Leases interface {
-	// EachLease yields the leases without their keys, sorted by ID. They may be slightly newer than the items.
+	// EachLease yields the leases without their keys, sorted by ID. They may be slightly newer than
+	// the items.
 	EachLease(ctx context.Context) iter.Seq2[kv.LeaseInfo, error]
 }
 
@@ -127,7 +137,8 @@ func LeasesOf(f Frozen) Leases { return f.(Leases) }
 
 // KeepAlives is a further part of each Store.
 type KeepAlives interface {
-	// LogsKeepAlive reports whether this member knows that each keep-alive of a lease waits for a commit.
+	// LogsKeepAlive reports whether this member knows that each keep-alive of a lease waits for a
+	// commit.
 	LogsKeepAlive(ctx context.Context, id kv.LeaseID) bool
 }
 

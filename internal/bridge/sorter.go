@@ -14,7 +14,8 @@ type Sorter interface {
 	Close()
 }
 
-// NewSorter returns a Sorter that keeps about limit bytes of rows in memory. The name of its file begins with prefix.
+// NewSorter returns a Sorter that keeps about limit bytes of rows in memory. The name of its file
+// begins with prefix.
 func NewSorter(prefix string, limit int) (Sorter, error) {
 	f, err := os.CreateTemp("", prefix)
 	if err != nil {

@@ -95,7 +95,8 @@ func (p *Point) Define(f Flags) {
 	f.CountVar(&p.Revision, "revision", "the data as of this `revision`")
 }
 
-// Check returns an error if a flag is given but empty. A variable that is not set must not select the newest data.
+// Check returns an error if a flag is given but empty. A variable that is not set must not select
+// the newest data.
 func (p *Point) Check(given func(flag string) bool) error {
 	if (given("at") && p.At == "") || (given("revision") && p.Revision <= 0) {
 		return BadUsage("--at must be a time, and --revision must be positive; leave them out for the newest data")

@@ -31,8 +31,9 @@ func DefineScrubInterval(f Flags, p *time.Duration) {
 	f.DurationVar(p, "scrub-interval", 24*time.Hour, "how often to search the files for damage; negative: never")
 }
 
-// Open is like replkv.Open, but returns no store and no error if ctx is done first. A single member may restore itself in Open, which takes long, and
-// which the next start repeats if the process exits meanwhile.
+// Open is like replkv.Open, but returns no store and no error if ctx is done first. A single member
+// may restore itself in Open, which takes long, and which the next start repeats if the process
+// exits meanwhile.
 func Open(ctx context.Context, cfg replkv.Config) (*replkv.DB, error) {
 	if !cfg.Archive.RestoreEmpty {
 		return replkv.Open(cfg)

@@ -7,8 +7,8 @@ import (
 	"github.com/replkv/replkv/internal/base/secret"
 )
 
-// HideSecrets prepares a message about a wrong command line for logs. It hides passwords, and each argument that may be a
-// cluster's secret.
+// HideSecrets prepares a message about a wrong command line for logs. It hides passwords, and each
+// argument that may be a cluster's secret.
 func HideSecrets(message string, args []string) string {
 	for _, arg := range args {
 		if _, value, ok := strings.Cut(arg, "="); ok && strings.HasPrefix(arg, "--") {

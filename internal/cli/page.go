@@ -64,13 +64,16 @@ func (p *Page) Serve(db *replkv.DB, serving func(what, url string)) (stop func()
 	return ServeHTTP("status page", p.addr, LocalOnly(statuspage.New(db, p.Options)), serving)
 }
 
-// IdleTimeout is how long an HTTP connection may wait for its next request. It ends no response that is still being sent.
+// IdleTimeout is how long an HTTP connection may wait for its next request. It ends no response
+// that is still being sent.
 const IdleTimeout = 5 * time.Minute
 
-// mostWebConnections limits each port of ServeHTTP. Callers need no login there, and must not take the store's descriptors.
+// mostWebConnections limits each port of ServeHTTP. Callers need no login there, and must not take
+// the store's descriptors.
 const mostWebConnections = 128
 
-// ServeHTTP serves h until stop is called, and passes its URL to serving. If addr is "", it does nothing.
+// ServeHTTP serves h until stop is called, and passes its URL to serving. If addr is "", it does
+// nothing.
 func ServeHTTP(what, addr string, h http.Handler, serving func(what, url string)) (stop func(), err error) {
 	if addr == "" {
 		return func() {}, nil

@@ -10,8 +10,9 @@ import (
 	"testing"
 )
 
-// TestLibrariesUseTheBridge checks that the libraries in the other modules import no other internal package of this
-// one. A program may combine them with a later release of this module. Commands are built with the release that they require.
+// TestLibrariesUseTheBridge checks that the libraries in the other modules import no other internal
+// package of this one. A program may combine them with a later release of this module. Commands are
+// built with the release that they require.
 func TestLibrariesUseTheBridge(t *testing.T) {
 	bridged := 0
 	for _, dir := range []string{"etcd", "otel", "offsite", "contrib"} {

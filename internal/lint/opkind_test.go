@@ -8,7 +8,8 @@ import (
 	"github.com/replkv/replkv/internal/base/opkind"
 )
 
-// TestEveryKindHasARow finds the constants of both enumerations in the source, so that a new one cannot be forgotten.
+// TestEveryKindHasARow finds the constants of both enumerations in the source, so that a new one
+// cannot be forgotten.
 func TestEveryKindHasARow(t *testing.T) {
 	pkgs := repository(t)
 	for _, c := range []struct {

@@ -21,7 +21,8 @@ func TestTestedVersions(t *testing.T) {
 	}
 }
 
-// TestTextsOfDependencies checks that the names and messages that replkv recognizes are still in the source of its dependencies.
+// TestTextsOfDependencies checks that the names and messages that replkv recognizes are still in
+// the source of its dependencies.
 func TestTextsOfDependencies(t *testing.T) {
 	sweep.WineLacks(t, "a go command")
 	found := func(file, pattern, format string) (texts []string) {

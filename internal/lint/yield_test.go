@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// A yield waits behind the whole application. Only a goroutine that cannot go on before another has run may do that.
+// A yield waits behind the whole application. Only a goroutine that cannot go on before another has
+// run may do that.
 func TestYieldsGoThroughBusy(t *testing.T) {
 	for _, p := range repository(t) {
 		if p.in("internal/base/busy", "internal/base/memclone", "internal/testkit", "tests", "examples") {

@@ -10,7 +10,8 @@ import (
 	"github.com/replkv/replkv/store/boltlog"
 )
 
-// This store keeps raft's log in a bolt file, with hashicorp/raft-boltdb/v2. It must use the same LogStore each time it is opened.
+// This store keeps raft's log in a bolt file, with hashicorp/raft-boltdb/v2. It must use the same
+// LogStore each time it is opened.
 func Example() {
 	dir, err := os.MkdirTemp("", "replkv-example-")
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// TestCreateWithoutHardLinks also checks that a file that another process creates in the meantime is
-// not replaced.
+// TestCreateWithoutHardLinks also checks that a file that another process creates in the meantime
+// is not replaced.
 func TestCreateWithoutHardLinks(t *testing.T) {
 	for _, other := range []bool{false, true} {
 		dir := t.TempDir()

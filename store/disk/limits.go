@@ -22,8 +22,8 @@ type Limit struct {
 // limiter is a file system that knows more limits than GetDiskUsage reports.
 type limiter interface{ Limits(dir string) []Limit }
 
-// Limits returns the limits that leave the fewest bytes and the fewest inodes to files in dir. A limit
-// is zero if the file system does not report it. Inodes and quotas are known only on Linux.
+// Limits returns the limits that leave the fewest bytes and the fewest inodes to files in dir. A
+// limit is zero if the file system does not report it. Inodes and quotas are known only on Linux.
 //
 // Deprecated: only replkv itself needs it.
 func Limits(fs FS, dir string) (bytes, inodes Limit) {

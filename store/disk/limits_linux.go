@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Limits returns the file system's inodes, and the quotas of the process's user and group. The kernel
-// already includes a project's quota in what it reports about the file system.
+// Limits returns the file system's inodes, and the quotas of the process's user and group. The
+// kernel already includes a project's quota in what it reports about the file system.
 func (osFS) Limits(dir string) (out []Limit) {
 	var st unix.Statfs_t
 	if unix.Statfs(dir, &st) == nil && st.Files > 0 && (st.Ffree > 0 || !canCreate(dir)) {
@@ -31,7 +31,8 @@ func (osFS) Limits(dir string) (out []Limit) {
 	return out
 }
 
-// canCreate reports whether a file can be created. Some file systems always report that no inode is free.
+// canCreate reports whether a file can be created. Some file systems always report that no inode is
+// free.
 func canCreate(dir string) bool {
 	name := filepath.Join(dir, "inode.tmp")
 	os.Remove(name) // a crash may have left it

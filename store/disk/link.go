@@ -18,9 +18,9 @@ func (f osFS) Link(old, name string) error {
 	return f.FS.Link(old, name)
 }
 
-// Link adds a file to a checkpoint. It hides the cause of an error, so that Pebble always falls back
-// to copying. Pebble would give up after EPERM, which is what most file systems without hard links
-// return.
+// Link adds a file to a checkpoint. It hides the cause of an error, so that Pebble always falls
+// back to copying. Pebble would give up after EPERM, which is what most file systems without hard
+// links return.
 func (e *forEngine) Link(old, name string) error {
 	if err := e.FS.Link(old, name); err != nil {
 		return errors.New(err.Error())
@@ -39,8 +39,8 @@ func (e *forEngine) createCopy(name string, c vfs.DiskWriteCategory) (vfs.File, 
 }
 
 // checkRoom returns an error if a copy of a file would leave too little space for the store's own
-// writes, which must not fail. It leaves half of the space at which a member starts refusing writes. Beyond
-// the cap, a larger disk does not make those writes larger.
+// writes, which must not fail. It leaves half of the space at which a member starts refusing
+// writes. Beyond the cap, a larger disk does not make those writes larger.
 func (e *forEngine) checkRoom(name string) error {
 	du, err := e.GetDiskUsage(e.dir)
 	if err != nil {

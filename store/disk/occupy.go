@@ -17,7 +17,8 @@ func occupy(fs FS, name string, n int64, goos string) error {
 	if err != nil {
 		return err
 	}
-	// Except on Linux, Pebble's Preallocate reports success for a file of the operating system, but does nothing.
+	// Except on Linux, Pebble's Preallocate reports success for a file of the operating system, but
+	// does nothing.
 	ignored := goos != "linux" && f.Fd() != vfs.InvalidFd
 	if err = f.Preallocate(0, n); (err == nil && ignored) || oserr.Unsupported(err) {
 		err = fill(f, n)

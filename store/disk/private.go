@@ -14,9 +14,9 @@ const (
 	dirMode  = 0o700
 )
 
-// privateFS is the operating system's file system with these modes. Pebble's would leave them to the
-// umask. Changing the mode afterwards would be too late, because another user could already have
-// opened the file.
+// privateFS is the operating system's file system with these modes. Pebble's would leave them to
+// the umask. Changing the mode afterwards would be too late, because another user could already
+// have opened the file.
 type privateFS struct{ vfs.FS }
 
 // Create replaces an existing file instead of truncating it, because it may have other hard links.

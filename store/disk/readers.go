@@ -10,14 +10,16 @@ import (
 	"github.com/replkv/replkv/internal/base/rlimit"
 )
 
-// This file limits the descriptors that all engines of a process hold for reading. Pebble's own limit is fixed for each
-// engine, and for Pebble to open a table again costs several reads. So Pebble keeps its readers, and only their
-// descriptors are closed.
+// This file limits the descriptors that all engines of a process hold for reading. Pebble's own
+// limit is fixed for each engine, and for Pebble to open a table again costs several reads. So
+// Pebble keeps its readers, and only their descriptors are closed.
 
-// mostReaders caps the descriptors under a high limit. More would save little: one open and one close for a read.
+// mostReaders caps the descriptors under a high limit. More would save little: one open and one
+// close for a read.
 const mostReaders = 8192
 
-// readerLimit leaves three quarters of the process's descriptors to the application and the network.
+// readerLimit leaves three quarters of the process's descriptors to the application and the
+// network.
 func readerLimit() int { return min(rlimit.OpenFiles()/4, mostReaders) }
 
 // readerPool closes the files that have been idle for longest.
@@ -30,8 +32,8 @@ type readerPool struct {
 
 var readers = readerPool{limit: readerLimit}
 
-// pooledFile is a table or value file that is opened again when it is needed. It supports what Pebble does
-// with such a file: ReadAt, Prefetch, Stat and Close.
+// pooledFile is a table or value file that is opened again when it is needed. It supports what
+// Pebble does with such a file: ReadAt, Prefetch, Stat and Close.
 type pooledFile struct {
 	vfs.File // as it was opened first
 	pool     *readerPool
@@ -51,7 +53,8 @@ func (p *readerPool) adopt(file vfs.File, reopen func() (vfs.File, error)) *pool
 	return f
 }
 
-// install gives f, which the caller uses, a descriptor unless it has one by now. It makes room for it.
+// install gives f, which the caller uses, a descriptor unless it has one by now. It makes room for
+// it.
 func (f *pooledFile) install(file vfs.File) vfs.File {
 	p, limit := f.pool, f.pool.limit()
 	var surplus []vfs.File

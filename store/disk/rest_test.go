@@ -15,7 +15,8 @@ type noInodes struct{ FS }
 
 func (noInodes) Create(string, vfs.DiskWriteCategory) (vfs.File, error) { return nil, syscall.ENOSPC }
 
-// TestCompactionRestsWithoutInodes checks the pause that keeps Pebble from retrying in a tight loop.
+// TestCompactionRestsWithoutInodes checks the pause that keeps Pebble from retrying in a tight
+// loop.
 func TestCompactionRestsWithoutInodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs, opened, _, _ := ForEngine(noInodes{NewMem()}, "db", nil, func(err error) { t.Error(err) })

@@ -32,8 +32,9 @@ func openEngine(t *testing.T, mem FS, separate bool) *pebble.DB {
 	return db
 }
 
-// TestDamagedLargeBlock flips a bit near the start of a large block. If Pebble gets to see the block, it searches for
-// that bit, finds it soon, and names it in the details of its error. Elsewhere, the search would take half a minute.
+// TestDamagedLargeBlock flips a bit near the start of a large block. If Pebble gets to see the
+// block, it searches for that bit, finds it soon, and names it in the details of its error.
+// Elsewhere, the search would take half a minute.
 func TestDamagedLargeBlock(t *testing.T) {
 	for _, suffix := range []string{".sst", ".blob"} {
 		t.Run(suffix, func(t *testing.T) {

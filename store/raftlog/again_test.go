@@ -98,8 +98,8 @@ func TestRunsAgain(t *testing.T) {
 	}
 }
 
-// TestFilesOutlastTruncation opens a log in which any subset of the files of a deleted end is still there. A crash or a
-// reader can keep each of them.
+// TestFilesOutlastTruncation opens a log in which any subset of the files of a deleted end is still
+// there. A crash or a reader can keep each of them.
 func TestFilesOutlastTruncation(t *testing.T) {
 	const last, cutAt = 40, 12
 	for subset, subsets := 0, 1; subset < subsets; subset++ {

@@ -12,8 +12,8 @@ import (
 	"github.com/replkv/replkv/store/raftlog"
 )
 
-// TestKilledThenPowerFailure kills a process at each file operation. The entries that the next process
-// finds, and those that it appends, must survive a power failure.
+// TestKilledThenPowerFailure kills a process at each file operation. The entries that the next
+// process finds, and those that it appends, must survive a power failure.
 func TestKilledThenPowerFailure(t *testing.T) {
 	appendTo := func(l *raftlog.Log) error {
 		last, _ := l.LastIndex()
@@ -42,7 +42,8 @@ func TestKilledThenPowerFailure(t *testing.T) {
 	}
 }
 
-// TestFileSystemsOwnFiles checks that Open ignores the names that NFS, FUSE and ext4 add to a directory.
+// TestFileSystemsOwnFiles checks that Open ignores the names that NFS, FUSE and ext4 add to a
+// directory.
 func TestFileSystemsOwnFiles(t *testing.T) {
 	fs := disk.NewMem()
 	must(t, disk.MkdirAll(fs, "log/lost+found"), disk.Mark(fs, "log/.nfs000000000001"), disk.Mark(fs, "log/.fuse_hidden0001"))

@@ -15,10 +15,11 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// This file removes damage from a closed log, if the state machine no longer needs the entries that it affects.
+// This file removes damage from a closed log, if the state machine no longer needs the entries that
+// it affects.
 
-// damageError is a kv.ErrCorrupt from Open or GetLog. replkv finds its methods with errors.As, so they also work for a
-// log that the application has opened with its own options, or has wrapped.
+// damageError is a kv.ErrCorrupt from Open or GetLog. replkv finds its methods with errors.As, so
+// they also work for a log that the application has opened with its own options, or has wrapped.
 type damageError struct {
 	error
 	dir  string
@@ -56,8 +57,8 @@ type entryReader = interface {
 	GetLog(index uint64, entry *raft.Log) error
 }
 
-// Remains returns the intact entries that continue a state at the index applied. complete is false if they end at
-// damage. It changes no file. The log must be closed.
+// Remains returns the intact entries that continue a state at the index applied. complete is false
+// if they end at damage. It changes no file. The log must be closed.
 func (e *damageError) Remains(applied uint64) (entries entryReader, complete bool, err error) {
 	err = e.withRemains(applied, func(_ *Log, r *remains) error {
 		entries, complete = r, !r.incomplete
@@ -66,16 +67,17 @@ func (e *damageError) Remains(applied uint64) (entries entryReader, complete boo
 	return entries, complete, err
 }
 
-// Salvage deletes the beginning of the log, including all damage. The state must be durable up to the entry with the
-// given index and term. Salvage returns false and changes nothing if a later entry may be lost, or if neither the log nor
-// the floor proves the term and the vote. The log must be closed.
+// Salvage deletes the beginning of the log, including all damage. The state must be durable up to
+// the entry with the given index and term. Salvage returns false and changes nothing if a later
+// entry may be lost, or if neither the log nor the floor proves the term and the vote. The log must
+// be closed.
 func (e *damageError) Salvage(index, term uint64, floor *Floor) (ok bool, err error) {
 	err = e.withRemains(index, func(l *Log, r *remains) error {
 		if r.incomplete || (r.staleStable && !floor.intact) {
 			return nil
 		}
-		// A crash during the installation of a snapshot can leave a log that conflicts with the state. Without the state's
-		// own entry, it takes other evidence that this log does not.
+		// A crash during the installation of a snapshot can leave a log that conflicts with the
+		// state. Without the state's own entry, it takes other evidence that this log does not.
 		if first, _ := r.FirstIndex(); first == index+1 && floor.State().Applied <= index {
 			var entry raft.Log
 			if err := r.GetLog(first, &entry); err != nil || entry.Term != term {
@@ -92,7 +94,8 @@ func (e *damageError) Salvage(index, term uint64, floor *Floor) (ok bool, err er
 	return ok && err == nil, err
 }
 
-// raised returns the stable values with at least the floor's term and vote. raft acts on neither before the floor has it.
+// raised returns the stable values with at least the floor's term and vote. raft acts on neither
+// before the floor has it.
 func raised(stable map[string][]byte, s FloorState) map[string][]byte {
 	out := map[string][]byte{}
 	maps.Copy(out, stable)
@@ -110,7 +113,8 @@ func raised(stable map[string][]byte, s FloorState) map[string][]byte {
 	return out
 }
 
-// keepOnly reduces the files to r. After a crash between two steps, the log is either intact or can be salvaged again.
+// keepOnly reduces the files to r. After a crash between two steps, the log is either intact or can
+// be salvaged again.
 func (l *Log) keepOnly(r *remains) error {
 	first, _ := r.FirstIndex()
 	next := uint64(0)
@@ -129,7 +133,8 @@ func (l *Log) keepOnly(r *remains) error {
 		if first > 0 && slices.Contains(r.runs, file) {
 			continue
 		}
-		// Each removal is durable before the next, because a file can invalidate entries of the older ones.
+		// Each removal is durable before the next, because a file can invalidate entries of the
+		// older ones.
 		if err := errors.Join(l.opts.FS.Remove(l.path(file.name())), disk.SyncDir(l.opts.FS, l.dir)); err != nil {
 			return err
 		}
@@ -165,13 +170,14 @@ func (l *Log) rewrite(s *segment, r *remains) error {
 	return errors.Join(fs.Rename(temporary, l.path(s.name())), disk.SyncDir(fs, l.dir))
 }
 
-// remains is what is intact in a damaged log, from the point of view of a state at the index applied.
+// remains is what is intact in a damaged log, from the point of view of a state at the index
+// applied.
 type remains struct {
 	log     *Log
 	applied uint64
 	files   []*segment // all of them; none is open
-	// runs are the files with the consecutive entries that follow the last damage that the state covers. Only the first
-	// can also contain that damage.
+	// runs are the files with the consecutive entries that follow the last damage that the state
+	// covers. Only the first can also contain that damage.
 	runs        []*segment
 	first, next uint64 // as in a frame
 	skipped     bool   // damage follows the last entry or frame that was read
@@ -247,8 +253,8 @@ func (s *segment) checkFrame(f *frame, at int64, b []byte) error {
 	return cmp.Or(s.loadFrame(new(content), f, at, b), s.checkFrom(s.first, b))
 }
 
-// readRows reads the rows from offset at to the end of b. A row's checksum covers its index, so the rows after a damaged
-// one are valid if their checksums match.
+// readRows reads the rows from offset at to the end of b. A row's checksum covers its index, so the
+// rows after a damaged one are valid if their checksums match.
 func (r *remains) readRows(s *segment, index uint64, at int64, b []byte) {
 	for ; at < int64(len(b)); index++ {
 		row, err := firstRow(b[at:])

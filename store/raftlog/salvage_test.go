@@ -14,8 +14,8 @@ import (
 
 const salvageLast = 12
 
-// eventfulLog writes a log of several files with a replaced suffix, and votes between its entries. It returns the files
-// as a crash would leave them, and the floor.
+// eventfulLog writes a log of several files with a replaced suffix, and votes between its entries.
+// It returns the files as a crash would leave them, and the floor.
 func eventfulLog(t *testing.T) (map[string][]byte, *Floor) {
 	fs := disk.NewMem()
 	l, err := Open("log", Options{FS: fs, SegmentBytes: 300})
@@ -51,8 +51,9 @@ func eventfulLog(t *testing.T) (map[string][]byte, *Floor) {
 	return files, floor
 }
 
-// TestSalvage damages the bytes of a log in turn. Salvage must succeed if the state has all entries. If it succeeds, the log must
-// have the right term and vote, and exactly the right entries after the state.
+// TestSalvage damages the bytes of a log in turn. Salvage must succeed if the state has all
+// entries. If it succeeds, the log must have the right term and vote, and exactly the right entries
+// after the state.
 func TestSalvage(t *testing.T) {
 	sweep.Heavy(t)
 	files, floor := eventfulLog(t)
@@ -129,7 +130,8 @@ func checkSalvaged(o Options, applied uint64) error {
 	return l.Verify()
 }
 
-// TestSalvageNeedsProofOfVote checks that damage after the last stable values is not accepted with a doubtful floor.
+// TestSalvageNeedsProofOfVote checks that damage after the last stable values is not accepted with
+// a doubtful floor.
 func TestSalvageNeedsProofOfVote(t *testing.T) {
 	o := Options{FS: disk.NewMem()}
 	l, err := Open("log", o)

@@ -10,9 +10,9 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// Scrub verifies the log's files on the disk while the log is in use. It returns kv.ErrCorrupt if one is
-// damaged, which Damage then remembers. It calls read with the size of each file that it has read, and ends
-// if read returns an error.
+// Scrub verifies the log's files on the disk while the log is in use. It returns kv.ErrCorrupt if
+// one is damaged, which Damage then remembers. It calls read with the size of each file that it has
+// read, and ends if read returns an error.
 //
 // Deprecated: only replkv itself needs it.
 func (l *Log) Scrub(read func(bytes int64) error) error {
@@ -31,7 +31,8 @@ func (l *Log) Scrub(read func(bytes int64) error) error {
 	return l.Damage()
 }
 
-// scrubFile records the damage in a file that is still part of the log, and returns how much it has read.
+// scrubFile records the damage in a file that is still part of the log, and returns how much it has
+// read.
 func (l *Log) scrubFile(s *segment) (int64, error) {
 	if !l.gate.Enter() {
 		return 0, ErrClosed
@@ -89,8 +90,8 @@ func (l *Log) damaged(s *segment, err error) {
 	s.damage = fmt.Errorf("%s: %w", l.path(s.name()), err)
 }
 
-// Damage returns the damage that is known in one of the log's files, or nil. The next entry after damage
-// begins a new file.
+// Damage returns the damage that is known in one of the log's files, or nil. The next entry after
+// damage begins a new file.
 //
 // Deprecated: only replkv itself needs it.
 func (l *Log) Damage() error {
@@ -104,15 +105,15 @@ func (l *Log) Damage() error {
 	return nil
 }
 
-// Tolerate changes what GetLog does with a damaged entry up to the index that applied returns: instead of
-// failing the log, it records the Damage and returns raft.ErrLogNotFound, as if the entry had been deleted.
-// Call it before the log is in use.
+// Tolerate changes what GetLog does with a damaged entry up to the index that applied returns:
+// instead of failing the log, it records the Damage and returns raft.ErrLogNotFound, as if the
+// entry had been deleted. Call it before the log is in use.
 //
 // Deprecated: only replkv itself needs it.
 func (l *Log) Tolerate(applied func() uint64) { l.applied = applied }
 
-// DropDamaged deletes the beginning of the log, including all damaged files. It does nothing unless the
-// entry at index keep, and all later ones, would remain.
+// DropDamaged deletes the beginning of the log, including all damaged files. It does nothing unless
+// the entry at index keep, and all later ones, would remain.
 //
 // Deprecated: only replkv itself needs it.
 func (l *Log) DropDamaged(keep uint64) error {

@@ -13,7 +13,8 @@ import (
 	"github.com/replkv/replkv/store/raftlog"
 )
 
-// TestScrubOfBusyLog checks that files that are being appended to, cut, deleted or reused do not count as damage.
+// TestScrubOfBusyLog checks that files that are being appended to, cut, deleted or reused do not
+// count as damage.
 func TestScrubOfBusyLog(t *testing.T) {
 	l, err := raftlog.Open("log", raftlog.Options{FS: disk.NewMem(), SegmentBytes: 4 << 10})
 	if err != nil {

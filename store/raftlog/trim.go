@@ -7,10 +7,11 @@ import "github.com/replkv/replkv/internal/base/hidden"
 // trimmer gives replkv itself access to Guard.trim.
 type trimmer = hidden.Field[func(keep uint64, tailBytes int64, flush func() (durable uint64, err error)) (first uint64, err error)]
 
-// trim deletes the spare files, and the oldest files of the log. It keeps the entries from keep on, the last tailBytes
-// unless TrailingBytes is less, what is pinned, and what the state does not hold durably. It calls flush only if that
-// frees a file. The newest file stays, unless tailBytes is negative. It returns the first index that is left, or 0 if the log is
-// empty or the store is not a Log.
+// trim deletes the spare files, and the oldest files of the log. It keeps the entries from keep on,
+// the last tailBytes unless TrailingBytes is less, what is pinned, and what the state does not hold
+// durably. It calls flush only if that frees a file. The newest file stays, unless tailBytes is
+// negative. It returns the first index that is left, or 0 if the log is empty or the store is not a
+// Log.
 //
 // Unlike the methods that raft calls, trim does not end the goroutine after an error.
 func (g *Guard) trim(keep uint64, tailBytes int64, flush func() (uint64, error)) (first uint64, err error) {
@@ -45,7 +46,8 @@ func (g *Guard) trim(keep uint64, tailBytes int64, flush func() (uint64, error))
 	return first, err
 }
 
-// empty deletes all entries, if the state holds them durably. The floor stays, because the state fulfils it.
+// empty deletes all entries, if the state holds them durably. The floor stays, because the state
+// fulfils it.
 func (g *Guard) empty(l *Log, flush func() (uint64, error)) (first uint64, err error) {
 	durable, err := flush()
 	if err != nil {
@@ -67,8 +69,8 @@ func (g *Guard) empty(l *Log, flush func() (uint64, error)) (first uint64, err e
 	return first, err
 }
 
-// fileStart returns the first index of the newest file that begins at or before index, and at least tailBytes before the end. It
-// returns 0 if no file is older than that one.
+// fileStart returns the first index of the newest file that begins at or before index, and at least
+// tailBytes before the end. It returns 0 if no file is older than that one.
 func (l *Log) fileStart(index uint64, tailBytes int64) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()

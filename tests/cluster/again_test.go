@@ -19,8 +19,8 @@ import (
 )
 
 var (
-	// replacing matches the files through which a member replaces its state. It leaves out those of open engines and
-	// the state's CURRENT, because an error there stops the member.
+	// replacing matches the files through which a member replaces its state. It leaves out those of
+	// open engines and the state's CURRENT, because an error there stops the member.
 	replacing = regexp.MustCompile(`^data/(fresh$|keeping|kept-|damaged-state-|dropped-|uncompared|state/tmp-(partial|incoming))`)
 	// leftOver matches what a start must remove.
 	leftOver = regexp.MustCompile(`^data/(fresh|keeping|state/tmp-incoming)`)
@@ -42,8 +42,8 @@ func (l *ledger) write(through int) {
 	}
 }
 
-// TestRunsAgain fails each step of the jobs that a member repeats by itself. So each run lasts until the job has
-// succeeded, and the next one causes the job again.
+// TestRunsAgain fails each step of the jobs that a member repeats by itself. So each run lasts
+// until the job has succeeded, and the next one causes the job again.
 func TestRunsAgain(t *testing.T) {
 	sweep.Heavy(t)
 	for _, job := range []struct {

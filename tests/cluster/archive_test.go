@@ -33,7 +33,8 @@ func (c *Cluster) archived() archive.Status {
 	return s
 }
 
-// writeRound sets keys concurrently, so that one log entry has several revisions. It returns the last one.
+// writeRound sets keys concurrently, so that one log entry has several revisions. It returns the
+// last one.
 func (c *Cluster) writeRound(keys, valueBytes int) replkv.Revision {
 	c.t.Helper()
 	db := c.DB(c.Leader())
@@ -78,7 +79,8 @@ func timelines(t testing.TB, b archive.Bucket, want int) []archive.Timeline {
 	return list
 }
 
-// wantRefused checks that a restore fails with an error that contains all texts, and leaves nothing behind.
+// wantRefused checks that a restore fails with an error that contains all texts, and leaves nothing
+// behind.
 func wantRefused(t testing.TB, from archive.Source, want error, texts ...string) {
 	t.Helper()
 	fs := disk.NewMem()
@@ -179,8 +181,8 @@ func smallArchive(t *testing.T, n int, a archive.Config) *Cluster {
 	return c
 }
 
-// TestBaseDoesNotOvertakeChunks has a base become due while only the chunks fail. A new leader would go on from
-// that base, and leave a gap before it.
+// TestBaseDoesNotOvertakeChunks has a base become due while only the chunks fail. A new leader
+// would go on from that base, and leave a gap before it.
 func TestBaseDoesNotOvertakeChunks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &membucket.Bucket{}
@@ -204,7 +206,8 @@ func TestBaseDoesNotOvertakeChunks(t *testing.T) {
 	})
 }
 
-// The writes that a new leader finds may be older than MaxLoss, because the election has taken time.
+// The writes that a new leader finds may be older than MaxLoss, because the election has taken
+// time.
 func TestNewLeaderIsHealthyOnlyWithItsPredecessorsWrites(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()

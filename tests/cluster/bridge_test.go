@@ -24,7 +24,8 @@ import (
 
 const seedKeys, seedLease = 3000, 7
 
-// seedItem returns the item at position i of the seed. Seven keys share each revision, in no particular order.
+// seedItem returns the item at position i of the seed. Seven keys share each revision, in no
+// particular order.
 func seedItem(i int) replkv.Item {
 	item := replkv.Item{Key: fmt.Sprintf("%07d", i*7919%seedKeys), Value: fmt.Append(nil, i),
 		CreateRevision: 2, ModRevision: replkv.Revision(10 + i/7), Version: int64(1 + i%3)}
@@ -37,8 +38,8 @@ func seedItem(i int) replkv.Item {
 	return item
 }
 
-// seeded returns a cluster whose only member is down. Its directory is made from a seed, which calls before
-// ahead of each item.
+// seeded returns a cluster whose only member is down. Its directory is made from a seed, which
+// calls before ahead of each item.
 func seeded(t *testing.T, fs *disk.Mem, before func(i int)) *cluster.Cluster {
 	c := cluster.New(1)
 	m := c.At(0)
@@ -78,7 +79,8 @@ func wantSeed(t *testing.T, db *replkv.DB, leased bool) {
 	}
 }
 
-// TestSeededCluster uses a cluster that was imported from etcd in all the ways that copy or rewrite its state.
+// TestSeededCluster uses a cluster that was imported from etcd in all the ways that copy or rewrite
+// its state.
 func TestSeededCluster(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {

@@ -20,7 +20,8 @@ import (
 	"github.com/replkv/replkv/store/disk/faultfs"
 )
 
-// longestLatency is the wait for a processor up to which docs/sizing.md says that the defaults hold.
+// longestLatency is the wait for a processor up to which docs/sizing.md says that the defaults
+// hold.
 const longestLatency = 500 * time.Millisecond
 
 // guests is the README's cluster, in applications that can be busy.
@@ -49,7 +50,8 @@ func withGuests(t *testing.T, test func(t *testing.T, c *guests)) {
 	})
 }
 
-// busy makes members wait for a processor once for each sync, and for each message that they send or receive.
+// busy makes members wait for a processor once for each sync, and for each message that they send
+// or receive.
 func (c *guests) busy(latency time.Duration, members ...int) {
 	for _, i := range members {
 		c.latencies[i].Store(int64(latency))
@@ -248,7 +250,8 @@ func TestFollowerUpdatesASharedKeyInAPeak(t *testing.T) {
 	})
 }
 
-// The last two replicas have no volumes, so neither may take the other one's late answer for its absence.
+// The last two replicas have no volumes, so neither may take the other one's late answer for its
+// absence.
 func TestShutdownKeepsTheQuorumInAPeak(t *testing.T) {
 	t.Parallel()
 	const peak = 300 * time.Millisecond

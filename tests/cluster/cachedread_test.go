@@ -31,7 +31,8 @@ func TestFirstReadOfASingleStoreDoesNotSleep(t *testing.T) {
 	})
 }
 
-// The values of a cached scan lie side by side in one allocation, which a Mirror must not keep alive for a single one.
+// The values of a cached scan lie side by side in one allocation, which a Mirror must not keep
+// alive for a single one.
 func TestMirrorKeepsNoNeighbours(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const value = `"a value of 21 bytes"` // Go rounds that size up, so separate copies cannot adjoin

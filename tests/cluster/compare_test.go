@@ -32,8 +32,8 @@ func (c *Cluster) plant(i int, key string) {
 	}
 }
 
-// TestScrubFindsChangedValue checks that a scrub on any member finds the wrong one, which serves the right
-// value or nothing from then on, and keeps its old state.
+// TestScrubFindsChangedValue checks that a scrub on any member finds the wrong one, which serves
+// the right value or nothing from then on, and keeps its old state.
 func TestScrubFindsChangedValue(t *testing.T) {
 	sweep.Heavy(t)
 	for name, roles := range map[string][2]int{"leader": {0, 0}, "follower": {1, 1}, "leader, by a follower": {0, 1}, "follower, by the other": {1, 2}} {
@@ -79,7 +79,8 @@ func TestScrubFindsChangedValue(t *testing.T) {
 	}
 }
 
-// wantKept recovers a store from the state that a member has kept, checks a value, and deletes the state.
+// wantKept recovers a store from the state that a member has kept, checks a value, and deletes the
+// state.
 func (c *Cluster) wantKept(i int, key, value string) {
 	t := c.t
 	fs := c.in.At(i).FS
@@ -118,7 +119,8 @@ func TestChainsAreCompared(t *testing.T) {
 			}
 		}()
 		c.plant(victim, coldKey(3))
-		// Only the victim takes the second branch, so its revision ends up higher than that of the others.
+		// Only the victim takes the second branch, so its revision ends up higher than that of the
+		// others.
 		res, err := c.DB(leader).Txn(t.Context(), replkv.Txn{If: []replkv.Compare{replkv.ValueIs(coldKey(3), cluster.ValueOf(coldKey(3)))},
 			Else: []replkv.Op{replkv.SetOp("paid", nil)}})
 		if err != nil {
@@ -175,7 +177,8 @@ func TestLeasesAreCompared(t *testing.T) {
 	})
 }
 
-// TestNoMajorityChangesNothing checks the alarm while a third member is down, and the repair once it is back.
+// TestNoMajorityChangesNothing checks the alarm while a third member is down, and the repair once
+// it is back.
 func TestNoMajorityChangesNothing(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -200,7 +203,8 @@ func TestNoMajorityChangesNothing(t *testing.T) {
 	})
 }
 
-// TestIncompleteComparisonIsUnknown also checks that the comparison is repeated once it can be complete.
+// TestIncompleteComparisonIsUnknown also checks that the comparison is repeated once it can be
+// complete.
 func TestIncompleteComparisonIsUnknown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := seasoned(t, 3)
@@ -220,8 +224,8 @@ func TestIncompleteComparisonIsUnknown(t *testing.T) {
 	})
 }
 
-// TestRefusingMemberKeepsQuorum keeps a wrong member from being repaired. It must still count for the quorum,
-// also after a restart, and clients must move on from it.
+// TestRefusingMemberKeepsQuorum keeps a wrong member from being repaired. It must still count for
+// the quorum, also after a restart, and clients must move on from it.
 func TestRefusingMemberKeepsQuorum(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {

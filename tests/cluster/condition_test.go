@@ -38,7 +38,8 @@ func (c *Cluster) damageValue(i int, key string) {
 	}
 }
 
-// setSmall sets a key to plant. Its value is in a table, so that damage to a value file does not affect it.
+// setSmall sets a key to plant. Its value is in a table, so that damage to a value file does not
+// affect it.
 func (c *Cluster) setSmall() string {
 	c.t.Helper()
 	if _, err := c.DB(c.Leader()).Set(c.t.Context(), "balance", []byte("100")); err != nil {
@@ -58,7 +59,8 @@ func (c *Cluster) wantBalance(members ...int) {
 	}
 }
 
-// TestDamagedMemberBreaksTie has one member with a wrong value, and one that cannot read another key of the same slice.
+// TestDamagedMemberBreaksTie has one member with a wrong value, and one that cannot read another
+// key of the same slice.
 func TestDamagedMemberBreaksTie(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -72,7 +74,8 @@ func TestDamagedMemberBreaksTie(t *testing.T) {
 	})
 }
 
-// TestOnlyRightCopyOutlastsDamage damages the only right member while the third is down. Nobody has scrubbed before.
+// TestOnlyRightCopyOutlastsDamage damages the only right member while the third is down. Nobody has
+// scrubbed before.
 func TestOnlyRightCopyOutlastsDamage(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -100,8 +103,8 @@ func TestOnlyRightCopyOutlastsDamage(t *testing.T) {
 	})
 }
 
-// TestCopyHasNoVoteOfItsOwn has a wrong leader send its state as a snapshot. The copy must not outvote the right
-// member, also after a restart.
+// TestCopyHasNoVoteOfItsOwn has a wrong leader send its state as a snapshot. The copy must not
+// outvote the right member, also after a restart.
 func TestCopyHasNoVoteOfItsOwn(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -155,7 +158,8 @@ func TestDamagedStateStaysUntilCompared(t *testing.T) {
 	})
 }
 
-// TestUnusableLeaderGivesWay elects a member without a state, beside one with a damaged old log entry.
+// TestUnusableLeaderGivesWay elects a member without a state, beside one with a damaged old log
+// entry.
 func TestUnusableLeaderGivesWay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := seasoned(t, 3)
@@ -194,7 +198,8 @@ func (d scarceDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 	return vfs.DiskUsage{}, vfs.ErrUnsupported
 }
 
-// TestFullDiskNeitherLeadsNorIsPromoted fills the disks of the leader, of one follower and of a non-voter.
+// TestFullDiskNeitherLeadsNorIsPromoted fills the disks of the leader, of one follower and of a
+// non-voter.
 func TestFullDiskNeitherLeadsNorIsPromoted(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {

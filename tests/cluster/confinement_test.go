@@ -28,7 +28,8 @@ func (c *guarded) issue(r secret.Rights, lifetime time.Duration) string {
 // ownLease returns the ID of the lease that a Set with a TTL creates at a revision, below format 4.
 func ownLease(rev kv.Revision) kv.LeaseID { return kv.LeaseID(rev << 20) }
 
-// If the ID of the next key with a TTL were known, its lease could be revoked before it has a key to check.
+// If the ID of the next key with a TTL were known, its lease could be revoked before it has a key
+// to check.
 func TestCredentialCannotRevokeTheNextLease(t *testing.T) {
 	for name, ahead := range map[string]kv.Revision{"control: leases that exist": -7, "leases of the next revisions": 1} {
 		t.Run(name, func(t *testing.T) {

@@ -20,8 +20,8 @@ import (
 
 // In these tests, new replicas begin as copies of a leader that has a wrong value.
 
-// wrongLeader runs a test on voters whose logs are too short for a new replica. Member 0 leads, and has a wrong balance.
-// The key sorts after that many others.
+// wrongLeader runs a test on voters whose logs are too short for a new replica. Member 0 leads, and
+// has a wrong balance. The key sorts after that many others.
 func wrongLeader(t *testing.T, voters, keys int, test func(t *testing.T, c *Cluster), opts ...Option) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -99,7 +99,8 @@ func (c *Cluster) scrap(i int) {
 	c.in.Registry.List(c.in.At(i).Addr, false)
 }
 
-// dispute replaces member 1 with a copy of the wrong leader, member 3. Member 2 then has the only right value.
+// dispute replaces member 1 with a copy of the wrong leader, member 3. Member 2 then has the only
+// right value.
 func (c *Cluster) dispute() {
 	c.t.Helper()
 	c.scrap(1)
@@ -211,7 +212,8 @@ func TestOnlyReadinessWaitsForTheComparison(t *testing.T) {
 	})
 }
 
-// TestReadinessWaitsForFiveMinutes has a comparison that never gets through, and a restart in the middle of the wait.
+// TestReadinessWaitsForFiveMinutes has a comparison that never gets through, and a restart in the
+// middle of the wait.
 func TestReadinessWaitsForFiveMinutes(t *testing.T) {
 	sweep.Heavy(t)
 	noItems := grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
@@ -283,7 +285,8 @@ func TestDisputeOutlastsAllMembers(t *testing.T) {
 	})
 }
 
-// TestDisputeOutlastsItsFinder kills the only member that has seen the difference, as soon as it has.
+// TestDisputeOutlastsItsFinder kills the only member that has seen the difference, as soon as it
+// has.
 func TestDisputeOutlastsItsFinder(t *testing.T) {
 	sweep.Heavy(t)
 	wrongLeader(t, 3, 0, func(t *testing.T, c *Cluster) {
@@ -335,7 +338,8 @@ func TestMissingMemberReturnsToTheDispute(t *testing.T) {
 	}
 }
 
-// TestAnotherDifferenceDoesNotEndTheDispute lets the two sides of a dispute outvote a member on a key in another slice.
+// TestAnotherDifferenceDoesNotEndTheDispute lets the two sides of a dispute outvote a member on a
+// key in another slice.
 func TestAnotherDifferenceDoesNotEndTheDispute(t *testing.T) {
 	sweep.Heavy(t)
 	wrongLeader(t, 3, 1500, func(t *testing.T, c *Cluster) {
@@ -351,7 +355,8 @@ func TestAnotherDifferenceDoesNotEndTheDispute(t *testing.T) {
 	})
 }
 
-// TestRestartsKeepTheRightValue restarts one follower after the other. Each has missed so much that it gets a snapshot.
+// TestRestartsKeepTheRightValue restarts one follower after the other. Each has missed so much that
+// it gets a snapshot.
 func TestRestartsKeepTheRightValue(t *testing.T) {
 	sweep.Heavy(t)
 	wrongLeader(t, 3, 20_000, func(t *testing.T, c *Cluster) {

@@ -126,7 +126,8 @@ func (c ailing) write(i int) time.Duration {
 	return time.Since(began)
 }
 
-// keepsLeader checks that the term stays the same while member i writes for a minute, or for ten in an exhaustive run.
+// keepsLeader checks that the term stays the same while member i writes for a minute, or for ten in
+// an exhaustive run.
 func (c ailing) keepsLeader(i int) {
 	c.t.Helper()
 	term := c.DB(i).Status().Term
@@ -265,7 +266,8 @@ func TestReplacedLeaderStaysElectable(t *testing.T) {
 	})
 }
 
-// TestSlowLinkCatchesUp sends a follower more than its link carries within the timeout of an append.
+// TestSlowLinkCatchesUp sends a follower more than its link carries within the timeout of an
+// append.
 func TestSlowLinkCatchesUp(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()

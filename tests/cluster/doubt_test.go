@@ -21,7 +21,8 @@ func (c *Cluster) addToSum() {
 	}
 }
 
-// wrongBase runs a test on a cluster whose leader m0 has uploaded a base with the sum 7 instead of 1. No further base arrives.
+// wrongBase runs a test on a cluster whose leader m0 has uploaded a base with the sum 7 instead
+// of 1. No further base arrives.
 func wrongBase(t *testing.T, test func(t *testing.T, c *Cluster, b *membucket.Bucket)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

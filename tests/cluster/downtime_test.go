@@ -14,7 +14,8 @@ import (
 	"github.com/replkv/replkv/internal/codec/command"
 )
 
-// withRunningTime runs a test in virtual time for each format that has a running time. The option must follow skewed.
+// withRunningTime runs a test in virtual time for each format that has a running time. The option
+// must follow skewed.
 func withRunningTime(t *testing.T, test func(t *testing.T, format Option)) {
 	for format := replkv.Format(command.Format4); format <= command.NewestFormat; format++ {
 		option := func(c *Cluster) {
@@ -32,7 +33,8 @@ func withRunningTime(t *testing.T, test func(t *testing.T, format Option)) {
 	}
 }
 
-// TestDowntimeAfterSkew stops a cluster while its leader's clock is behind the previous leader's last entry.
+// TestDowntimeAfterSkew stops a cluster while its leader's clock is behind the previous leader's
+// last entry.
 func TestDowntimeAfterSkew(t *testing.T) {
 	withRunningTime(t, func(t *testing.T, format Option) {
 		var ahead [3]atomic.Int64
@@ -88,7 +90,8 @@ func TestUncountedDowntimeIsLogged(t *testing.T) {
 	})
 }
 
-// TestFirstSetOfTermRuns has no key against which the first downtime could count. The Set waits for the election.
+// TestFirstSetOfTermRuns has no key against which the first downtime could count. The Set waits for
+// the election.
 func TestFirstSetOfTermRuns(t *testing.T) {
 	withRunningTime(t, func(t *testing.T, format Option) {
 		c := NewCluster(t, 3, wallClock, format)

@@ -22,7 +22,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// withEachCaller runs a test with the secret, whose leases are not checked, and with a credential for app/.
+// withEachCaller runs a test with the secret, whose leases are not checked, and with a credential
+// for app/.
 func withEachCaller(t *testing.T, test func(*testing.T, *guarded, *client.Client)) {
 	t.Run("control: secret", func(t *testing.T) {
 		withGuarded(t, func(t *testing.T, c *guarded) { test(t, c, c.dial(c.secret, 0)) })
@@ -32,7 +33,8 @@ func withEachCaller(t *testing.T, test func(*testing.T, *guarded, *client.Client
 	})
 }
 
-// An Update runs again if a key that it has read changes. The lease of a key with a TTL ends with such a change.
+// An Update runs again if a key that it has read changes. The lease of a key with a TTL ends with
+// such a change.
 func TestEndedLeaseRepeatsUpdate(t *testing.T) {
 	withEachCaller(t, func(t *testing.T, c *guarded, db *client.Client) {
 		ctx, runs := t.Context(), 0
@@ -108,7 +110,8 @@ func TestEndedLeaseIsIgnoredWhereItDoesNotApply(t *testing.T) {
 	})
 }
 
-// withBatches runs a test without Authorize, and with one that allows everything. send sends batch 1 of a session.
+// withBatches runs a test without Authorize, and with one that allows everything. send sends batch
+// 1 of a session.
 func withBatches(t *testing.T, test func(t *testing.T, c *guarded, send func(...*replkvv1.WriteOperation) []*replkvv1.WriteResult)) {
 	allow := replkv.Authorize(func(context.Context, replkv.Access) error { return nil })
 	for name, opts := range map[string][]replkv.ServiceOption{"control: no Authorize": nil, "Authorize allows all": {allow}} {
@@ -158,7 +161,8 @@ func TestBatchWithUnknownLeaseAnswersItsRetryAlike(t *testing.T) {
 	})
 }
 
-// An import with the secret keeps the IDs of leases. Those of keys with a TTL then belong to revisions that a younger cluster has yet to reach.
+// An import with the secret keeps the IDs of leases. Those of keys with a TTL then belong to
+// revisions that a younger cluster has yet to reach.
 func TestCredentialCannotReuseAnImportedLease(t *testing.T) {
 	sweep.Heavy(t)
 	for name, offset := range map[string]kv.LeaseID{"control: another ID": 5, "the ID of a later revision": 0} {

@@ -182,7 +182,8 @@ func TestRestartWithoutTheNameServer(t *testing.T) {
 	})
 }
 
-// TestNameOfOneMember covers a replica that has an Addr, and whose name stands only for one member at first.
+// TestNameOfOneMember covers a replica that has an Addr, and whose name stands only for one member
+// at first.
 func TestNameOfOneMember(t *testing.T) {
 	for name, stale := range map[string]bool{"a stale record": true, "that member's own name": false} {
 		t.Run(name, func(t *testing.T) {
@@ -205,7 +206,8 @@ func TestNameOfOneMember(t *testing.T) {
 	}
 }
 
-// TestDrillLedByANewReplica runs copies of two members, whose cluster still lists the third one of production.
+// TestDrillLedByANewReplica runs copies of two members, whose cluster still lists the third one of
+// production.
 func TestDrillLedByANewReplica(t *testing.T) {
 	inProduction(t, func(t *testing.T, c *Cluster, s *nameServer) {
 		c.in.MayDiffer = true

@@ -145,8 +145,8 @@ func TestFileSystems(t *testing.T) {
 	}
 }
 
-// TestLogTruncatedDuringRead checks that the log leaves a file alone while it is being read, as Windows
-// requires, and deletes it afterwards.
+// TestLogTruncatedDuringRead checks that the log leaves a file alone while it is being read, as
+// Windows requires, and deletes it afterwards.
 func TestLogTruncatedDuringRead(t *testing.T) {
 	fs := faultfs.New(newWinFS(t, disk.NewMem()))
 	l, err := raftlog.Open("log", raftlog.Options{FS: fs, SegmentBytes: 1000, CacheBytes: -1})

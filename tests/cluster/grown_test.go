@@ -9,8 +9,9 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// TestFirstMemberDoesNotLeadAgain cuts off the founder of a grown cluster while it replays the beginning of the log on
-// an empty disk. Its newest configuration is then the one in which it was the only voter.
+// TestFirstMemberDoesNotLeadAgain cuts off the founder of a grown cluster while it replays the
+// beginning of the log on an empty disk. Its newest configuration is then the one in which it was
+// the only voter.
 func TestFirstMemberDoesNotLeadAgain(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -57,7 +58,8 @@ func TestFirstMemberDoesNotLeadAgain(t *testing.T) {
 	})
 }
 
-// TestCommandFollowsEachChange checks the remedy for an answer that raft drops; see consensus.Node.Propose.
+// TestCommandFollowsEachChange checks the remedy for an answer that raft drops; see
+// consensus.Node.Propose.
 func TestCommandFollowsEachChange(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

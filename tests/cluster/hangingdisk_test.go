@@ -21,8 +21,9 @@ import (
 	"github.com/replkv/replkv/store/disk/faultfs"
 )
 
-// TestReadsOfHangingDisk checks that calls that are waiting for the disk return when their context is
-// done or the store stops. The cause of a canceled context must not be taken for an error of the disk.
+// TestReadsOfHangingDisk checks that calls that are waiting for the disk return when their context
+// is done or the store stops. The cause of a canceled context must not be taken for an error of the
+// disk.
 func TestReadsOfHangingDisk(t *testing.T) {
 	sweep.Heavy(t)
 	for name, call := range map[string]func(context.Context, *replkv.DB) error{
@@ -88,8 +89,8 @@ func onReadPath(name string) bool {
 	return strings.Contains(string(debug.Stack()), frame)
 }
 
-// TestScanDuringStall checks that a scan returns at its deadline while writes are stalled, and returns
-// without one once the flush has failed.
+// TestScanDuringStall checks that a scan returns at its deadline while writes are stalled, and
+// returns without one once the flush has failed.
 func TestScanDuringStall(t *testing.T) {
 	sweep.Heavy(t)
 	fs := faultfs.New(disk.NewMem())

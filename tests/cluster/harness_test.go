@@ -36,14 +36,14 @@ func WithConfig(change func(i int, cfg *replkv.Config)) Option {
 	return func(c *Cluster) { c.config = change }
 }
 
-// patient sets the election timeout. Heartbeats take most of the CPU time of an idle cluster, so a test that lets much
-// time pass is cheaper with a long one.
+// patient sets the election timeout. Heartbeats take most of the CPU time of an idle cluster, so a
+// test that lets much time pass is cheaper with a long one.
 func patient(electionTimeout time.Duration) Option {
 	return func(c *Cluster) { c.electionTimeout = electionTimeout }
 }
 
-// manual selects InitialCluster, Join and InsecurePeers, without Voters. It is for tests of that way to found a cluster,
-// and for those in which an operator manages the members.
+// manual selects InitialCluster, Join and InsecurePeers, without Voters. It is for tests of that
+// way to found a cluster, and for those in which an operator manages the members.
 func manual(c *Cluster) { c.manual = true }
 
 const clusterSecret = "k3Jq8ZpW1xVb7Nc5Rt2Ym9Ld4Hs6Fg0AeUoIiXzQwPl"
@@ -113,7 +113,8 @@ func (c *Cluster) wait(what string, ok func() bool) {
 	}
 }
 
-// watch is like wait, but checks every 5 ms. It is for states that pass quickly, and for measurements.
+// watch is like wait, but checks every 5 ms. It is for states that pass quickly, and for
+// measurements.
 func (c *Cluster) watch(what string, ok func() bool) {
 	c.t.Helper()
 	for end := time.Now().Add(c.in.Timeout()); !ok(); time.Sleep(5 * time.Millisecond) {

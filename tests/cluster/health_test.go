@@ -81,7 +81,8 @@ func TestContactWithDeadLeader(t *testing.T) {
 	})
 }
 
-// TestPlannedElections checks that no member takes a transfer for a failure, or the other way round.
+// TestPlannedElections checks that no member takes a transfer for a failure, or the other way
+// round.
 func TestPlannedElections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var planned, unplanned atomic.Int32

@@ -90,7 +90,8 @@ func TestShortLivesGetBase(t *testing.T) {
 	})
 }
 
-// TestRestoreInsideEntryIsContinued restores one of the revisions of an entry, and writes on from there.
+// TestRestoreInsideEntryIsContinued restores one of the revisions of an entry, and writes on from
+// there.
 func TestRestoreInsideEntryIsContinued(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &membucket.Bucket{}

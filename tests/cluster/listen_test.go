@@ -92,8 +92,8 @@ func TestJoinWithInvalidAddress(t *testing.T) {
 	}
 }
 
-// TestExistingAddress checks that a member starts at an address that a new member could not have. The
-// address enters the table while the application has its own Dial, which allows it.
+// TestExistingAddress checks that a member starts at an address that a new member could not have.
+// The address enters the table while the application has its own Dial, which allows it.
 func TestExistingAddress(t *testing.T) {
 	cfg := founder(t.TempDir(), "/run/store:a")
 	if _, err := replkv.Open(cfg); !errors.Is(err, replkv.ErrInvalidConfig) {

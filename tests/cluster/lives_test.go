@@ -102,7 +102,8 @@ type lives struct {
 	written map[string]lifetime // the acknowledged writes
 }
 
-// lifetime is when a key may end at the earliest, and when it must have ended. It is zero for a key without a TTL.
+// lifetime is when a key may end at the earliest, and when it must have ended. It is zero for a key
+// without a TTL.
 type lifetime struct{ earliest, latest time.Time }
 
 // between returns a duration whose logarithm is uniform.

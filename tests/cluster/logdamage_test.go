@@ -58,7 +58,8 @@ func (c *Cluster) flipInLog(i int, key string, head bool) {
 	c.t.Fatalf("the log of member %d does not contain %s", i, key)
 }
 
-// crashAheadOfState crashes a member whose log has the keys "intact", "hidden" and "last", which its state lacks.
+// crashAheadOfState crashes a member whose log has the keys "intact", "hidden" and "last", which
+// its state lacks.
 func (c *Cluster) crashAheadOfState(i int) {
 	c.t.Helper()
 	c.Quiesce()
@@ -76,7 +77,8 @@ func (c *Cluster) crashAheadOfState(i int) {
 	}
 }
 
-// TestLeaderSendsNoPlaceholder damages the entry at which the leader's state was opened. A follower needs that entry.
+// TestLeaderSendsNoPlaceholder damages the entry at which the leader's state was opened. A follower
+// needs that entry.
 func TestLeaderSendsNoPlaceholder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 3)
@@ -98,7 +100,8 @@ func TestLeaderSendsNoPlaceholder(t *testing.T) {
 	})
 }
 
-// TestAppliedLogDamageKeepsVote damages entries that the state contains. The member must still make up the quorum.
+// TestAppliedLogDamageKeepsVote damages entries that the state contains. The member must still make
+// up the quorum.
 func TestAppliedLogDamageKeepsVote(t *testing.T) {
 	sweep.Heavy(t)
 	for _, key := range []string{"old", "newest"} {
@@ -137,7 +140,8 @@ func TestAppliedLogDamageKeepsVote(t *testing.T) {
 	}
 }
 
-// TestRecoverFromLogSetAside checks that Inspect and Recover use the entries before the damage, and mention the rest.
+// TestRecoverFromLogSetAside checks that Inspect and Recover use the entries before the damage, and
+// mention the rest.
 func TestRecoverFromLogSetAside(t *testing.T) {
 	sweep.Heavy(t)
 	for _, head := range []bool{true, false} {

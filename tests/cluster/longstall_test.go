@@ -9,7 +9,8 @@ import (
 	"github.com/replkv/replkv/internal/testkit/cluster"
 )
 
-// TestExpiryRecoversFromALongStall has a key that becomes due long after the Set of another one has stalled.
+// TestExpiryRecoversFromALongStall has a key that becomes due long after the Set of another one has
+// stalled.
 func TestExpiryRecoversFromALongStall(t *testing.T) {
 	inFormats(t, []replkv.Format{4, 5}, func(t *testing.T, s *expiringStore) {
 		const ttl = 10 * time.Minute

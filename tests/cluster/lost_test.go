@@ -21,7 +21,8 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// lose restarts a member without the values of some keys. Its index still lists them, and all checksums are valid.
+// lose restarts a member without the values of some keys. Its index still lists them, and all
+// checksums are valid.
 func (c *Cluster) lose(i int, keys ...string) {
 	c.t.Helper()
 	items, err := c.DB(i).GetMany(c.t.Context(), keys...)
@@ -84,8 +85,8 @@ func TestLostValueIsRepaired(t *testing.T) {
 	}
 }
 
-// TestAllMembersHaveLostValues checks that no member is replaced by another that lacks values, and that writing the keys
-// again is enough.
+// TestAllMembersHaveLostValues checks that no member is replaced by another that lacks values, and
+// that writing the keys again is enough.
 func TestAllMembersHaveLostValues(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {

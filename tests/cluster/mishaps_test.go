@@ -40,7 +40,8 @@ func TestAvoidedBaseIsNotCountedOn(t *testing.T) {
 	})
 }
 
-// TestSurvivorOfRestoreWithoutData loses a restored cluster before its first chunk, so the next one begins at the same point.
+// TestSurvivorOfRestoreWithoutData loses a restored cluster before its first chunk, so the next one
+// begins at the same point.
 func TestSurvivorOfRestoreWithoutData(t *testing.T) {
 	sweep.Heavy(t)
 	diskless(t, true, func(t *testing.T, c *Cluster, b *membucket.Bucket) {
@@ -69,7 +70,8 @@ func TestSurvivorOfRestoreWithoutData(t *testing.T) {
 	})
 }
 
-// TestClaimOfFailedFounding has the bucket fail right after a founder's claim. Then the old members return.
+// TestClaimOfFailedFounding has the bucket fail right after a founder's claim. Then the old members
+// return.
 func TestClaimOfFailedFounding(t *testing.T) {
 	sweep.Heavy(t)
 	diskless(t, true, func(t *testing.T, c *Cluster, b *membucket.Bucket) {

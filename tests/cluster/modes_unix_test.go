@@ -31,7 +31,8 @@ func (w *firstWrite) Write(p []byte) (int, error) {
 	return w.Buffer.Write(p)
 }
 
-// TestOwnerOnly checks the mode of everything that the library creates if the umask allows anything.
+// TestOwnerOnly checks the mode of everything that the library creates if the umask allows
+// anything.
 func TestOwnerOnly(t *testing.T) {
 	root := t.TempDir()
 	defer syscall.Umask(syscall.Umask(0))

@@ -17,7 +17,8 @@ import (
 	"github.com/replkv/replkv/store/disk/faultfs"
 )
 
-// TestFollowersLearnOfEachCommit reads on the followers right after each write, for longer than several streams last.
+// TestFollowersLearnOfEachCommit reads on the followers right after each write, for longer than
+// several streams last.
 func TestFollowersLearnOfEachCommit(t *testing.T) {
 	sweep.Heavy(t)
 	for _, c := range []struct {
@@ -43,7 +44,8 @@ func TestFollowersLearnOfEachCommit(t *testing.T) {
 	}
 }
 
-// TestReadsOfFiveMembersOverlap lets Gets arrive at random. Each takes two round trips, which must not count as the distance.
+// TestReadsOfFiveMembersOverlap lets Gets arrive at random. Each takes two round trips, which must
+// not count as the distance.
 func TestReadsOfFiveMembersOverlap(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -94,8 +96,8 @@ func TestUpdatesAreFairAtAnyDistance(t *testing.T) {
 	}
 }
 
-// TestWinnerWaitsOnlyWhileThatHelps has a loser beside the leader, and a distant member that makes no calls. Sets on the
-// leader make each run of the loser fail.
+// TestWinnerWaitsOnlyWhileThatHelps has a loser beside the leader, and a distant member that makes
+// no calls. Sets on the leader make each run of the loser fail.
 func TestWinnerWaitsOnlyWhileThatHelps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := distant(t, 3, 150*time.Millisecond)
@@ -158,8 +160,8 @@ func TestNoticeFollowsASlowAppend(t *testing.T) {
 	})
 }
 
-// TestTransferAddsNoRoundTrip shuts the leader down while the followers write. The writes pause for the vote, the
-// new leader's first request, and its first entries.
+// TestTransferAddsNoRoundTrip shuts the leader down while the followers write. The writes pause for
+// the vote, the new leader's first request, and its first entries.
 func TestTransferAddsNoRoundTrip(t *testing.T) {
 	sweep.Heavy(t)
 	const roundTrip = 20 * time.Millisecond
@@ -209,7 +211,8 @@ func pauseOfShutdown(t *testing.T, c *Cluster, random *rand.Rand) (pause time.Du
 	return pause
 }
 
-// TestMadeUpAnswerConfirmsNoRead cuts the leader off just after a write, while it answers raft's probes itself.
+// TestMadeUpAnswerConfirmsNoRead cuts the leader off just after a write, while it answers raft's
+// probes itself.
 func TestMadeUpAnswerConfirmsNoRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := distant(t, 3, 2*time.Millisecond)

@@ -51,7 +51,8 @@ func TestNewLeaderIsHealthyOnlyWithItsWholeBacklog(t *testing.T) {
 	}
 }
 
-// A new leader uploads a chunk even if the archive has every write. If the first listing is late, it looks again only after 2/5 of MaxLoss.
+// A new leader uploads a chunk even if the archive has every write. If the first listing is late,
+// it looks again only after 2/5 of MaxLoss.
 func TestNewLeaderOfAnArchivedClusterIsHealthySoon(t *testing.T) {
 	sweep.Heavy(t)
 	for name, fault := range map[string]membucket.Fault{"control": membucket.None, "late listings": membucket.Stale} {

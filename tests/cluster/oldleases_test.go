@@ -10,7 +10,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// An import grants each lease with its old ID, and attaches the keys later. An export from below format 4 has predictable IDs.
+// An import grants each lease with its old ID, and attaches the keys later. An export from below
+// format 4 has predictable IDs.
 func TestCredentialCannotRevokeALeaseDuringItsImport(t *testing.T) {
 	for name, ids := range map[string]kv.LeaseID{"control: random IDs": 0x5bd1e9955bd1e995, "IDs of format 3": 0} {
 		t.Run(name, func(t *testing.T) {

@@ -82,8 +82,9 @@ func TestBacklogDelaysNoOtherLease(t *testing.T) {
 	})
 }
 
-// TestExpiryKeepsUpWithWriters creates more keys with each commit than a usual round ends. The writers go on until the keys of ten
-// TTLs have been checked, because rounds return to their usual size without them.
+// TestExpiryKeepsUpWithWriters creates more keys with each commit than a usual round ends. The
+// writers go on until the keys of ten TTLs have been checked, because rounds return to their usual
+// size without them.
 func TestExpiryKeepsUpWithWriters(t *testing.T) {
 	sweep.Heavy(t)
 	inFormats(t, []replkv.Format{5}, func(t *testing.T, s *expiringStore) {
@@ -167,7 +168,8 @@ func TestKeepAliveOfALockDoesNotWaitForTheLog(t *testing.T) {
 	})
 }
 
-// TestRenewedKeyEndsByTheClock keeps keys alive until the store has stopped. Only format 5 also covers a crash.
+// TestRenewedKeyEndsByTheClock keeps keys alive until the store has stopped. Only format 5 also
+// covers a crash.
 func TestRenewedKeyEndsByTheClock(t *testing.T) {
 	inFormats(t, []replkv.Format{4, 5}, func(t *testing.T, s *expiringStore) {
 		ends := []func(int){s.Stop, func(i int) {

@@ -11,7 +11,8 @@ import (
 	"github.com/replkv/replkv"
 )
 
-// TestStallEndsNoKeyThatIsKeptAlive has keep-alives that are called in time, but wait behind another one whose commit stalls.
+// TestStallEndsNoKeyThatIsKeptAlive has keep-alives that are called in time, but wait behind
+// another one whose commit stalls.
 func TestStallEndsNoKeyThatIsKeptAlive(t *testing.T) {
 	inFormats(t, []replkv.Format{4, 5}, func(t *testing.T, s *expiringStore) {
 		db := s.DB(0)

@@ -20,7 +20,8 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// readsAfterCrash writes to a running store, and reads with a Reader what a crash would leave of it.
+// readsAfterCrash writes to a running store, and reads with a Reader what a crash would leave of
+// it.
 type readsAfterCrash struct {
 	*replkv.DB
 	t      *testing.T

@@ -13,7 +13,8 @@ import (
 	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
-// TestNotReadyWhileBehind has a member that hears the leader's heartbeats, but does not get its entries.
+// TestNotReadyWhileBehind has a member that hears the leader's heartbeats, but does not get its
+// entries.
 func TestNotReadyWhileBehind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newAiling(t, 3)

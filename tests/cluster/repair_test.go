@@ -28,8 +28,8 @@ const coldKeys = 60
 
 func coldKey(i int) string { return fmt.Sprintf("cold/%03d", i) }
 
-// seasoned returns a cluster whose members have tables, value files and several log files, and whose logs no
-// longer begin with the first entry.
+// seasoned returns a cluster whose members have tables, value files and several log files, and
+// whose logs no longer begin with the first entry.
 func seasoned(t *testing.T, n int, opts ...Option) *Cluster {
 	c := assemble(t, n, append(opts, WithConfig(func(_ int, cfg *replkv.Config) { cfg.SnapshotLogBytes, cfg.TrailingLogBytes = 16<<10, 24<<10 }))...)
 	edges := c.in.Edges
@@ -84,7 +84,8 @@ func (c *Cluster) damage(i int, pattern string) {
 	}
 }
 
-// wantRepaired waits until a member has been repaired and all are healthy, and checks its files and data.
+// wantRepaired waits until a member has been repaired and all are healthy, and checks its files and
+// data.
 func (c *Cluster) wantRepaired(i int) {
 	c.t.Helper()
 	c.wait("a repair", func() bool { return c.DB(i).Status().Repair.Repairs > 0 })
@@ -114,8 +115,8 @@ func (c *Cluster) wantCold(i int) {
 	}
 }
 
-// load writes and reads through all members until the returned function is called. Only calls through the victim
-// may fail, and none may return a wrong value.
+// load writes and reads through all members until the returned function is called. Only calls
+// through the victim may fail, and none may return a wrong value.
 func (c *Cluster) load(victim int) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -152,7 +153,8 @@ const (
 
 var damageKinds = map[string]string{"tables": tables, "values": values, "manifest": manifests, "options": "state/db-*/OPTIONS-*", "log": logs}
 
-// TestScrubRepairs checks that one scrub finds each kind of damage, and that the same DB is well afterwards.
+// TestScrubRepairs checks that one scrub finds each kind of damage, and that the same DB is well
+// afterwards.
 func TestScrubRepairs(t *testing.T) {
 	sweep.Heavy(t)
 	for kind, pattern := range damageKinds {
@@ -232,7 +234,8 @@ func TestCallsOutlastDamage(t *testing.T) {
 	}
 }
 
-// TestOpenRepairs damages a stopped member. Unless it loses entries that its state lacks, it must make up the quorum.
+// TestOpenRepairs damages a stopped member. Unless it loses entries that its state lacks, it must
+// make up the quorum.
 func TestOpenRepairs(t *testing.T) {
 	sweep.Heavy(t)
 	for kind, damage := range map[string]func(c *Cluster, victim int){
@@ -287,8 +290,8 @@ func TestOpenRepairs(t *testing.T) {
 	}
 }
 
-// TestColdDamageKeepsQuorum replaces a dead member while the leader has damage that only the new member's
-// catching up reveals.
+// TestColdDamageKeepsQuorum replaces a dead member while the leader has damage that only the new
+// member's catching up reveals.
 func TestColdDamageKeepsQuorum(t *testing.T) {
 	sweep.Heavy(t)
 	for kind, pattern := range map[string]string{"values": values, "log": logs} {
@@ -312,7 +315,8 @@ func TestColdDamageKeepsQuorum(t *testing.T) {
 	}
 }
 
-// TestNoIntactPeer checks that members whose peers are damaged too change nothing, and keep serving.
+// TestNoIntactPeer checks that members whose peers are damaged too change nothing, and keep
+// serving.
 func TestNoIntactPeer(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -418,7 +422,8 @@ func TestCrashDuringRepair(t *testing.T) {
 		if len(disks) < 6 {
 			t.Fatalf("only %d crash points", len(disks))
 		}
-		// The cluster accepts only one future of a directory, so each disk runs alone, and the last one for good.
+		// The cluster accepts only one future of a directory, so each disk runs alone, and the last
+		// one for good.
 		c.Partition([]int{(v + 1) % 3, (v + 2) % 3})
 		refused := false
 		for n, fs := range disks {
@@ -458,8 +463,8 @@ func (f afterRenames) Rename(old, name string) error {
 
 func (f afterRenames) Unwrap() disk.FS { return f.FS }
 
-// crashInRename is disk.Crash right after a rename. The disk in memory may then have a directory under both names,
-// but file systems rename atomically.
+// crashInRename is disk.Crash right after a rename. The disk in memory may then have a directory
+// under both names, but file systems rename atomically.
 func crashInRename(t *testing.T, fs *disk.Mem, seed uint64, old, name string) *disk.Mem {
 	left := disk.Crash(fs, seed)
 	if info, err := left.Stat(name); err == nil && info.IsDir() && fs.PathDir(old) == fs.PathDir(name) {
@@ -470,8 +475,8 @@ func crashInRename(t *testing.T, fs *disk.Mem, seed uint64, old, name string) *d
 	return left
 }
 
-// TestSeededFlips flips one bit after another in the files of a member under load. Each flip must be harmless,
-// or be found by one scrub and repaired.
+// TestSeededFlips flips one bit after another in the files of a member under load. Each flip must
+// be harmless, or be found by one scrub and repaired.
 func TestSeededFlips(t *testing.T) {
 	sweep.Heavy(t)
 	const perCluster = 8

@@ -169,7 +169,8 @@ func TestAllVotersLeaveAtOnce(t *testing.T) {
 	})
 }
 
-// TestLeavingOutlastsTheLeader stops a voter just after the leader has died. The cluster survives only if it waits.
+// TestLeavingOutlastsTheLeader stops a voter just after the leader has died. The cluster survives
+// only if it waits.
 func TestLeavingOutlastsTheLeader(t *testing.T) {
 	replicas(t, 5, func(t *testing.T, c *Cluster) {
 		c.settles(0, "m0 m1 m2 (m3) (m4)")
@@ -247,7 +248,8 @@ func TestLostAndOutdatedDisks(t *testing.T) {
 	})
 }
 
-// TestLostDiskWithInitialCluster covers a member that has founded the cluster anew before it hears from the others.
+// TestLostDiskWithInitialCluster covers a member that has founded the cluster anew before it hears
+// from the others.
 func TestLostDiskWithInitialCluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -351,7 +353,8 @@ func TestAddressOfDeadReplicaIsReused(t *testing.T) {
 	})
 }
 
-// TestNewerDataIsKept sets a majority back to earlier copies of its disks. It replaces the member with the newer data.
+// TestNewerDataIsKept sets a majority back to earlier copies of its disks. It replaces the member
+// with the newer data.
 func TestNewerDataIsKept(t *testing.T) {
 	replicas(t, 3, func(t *testing.T, c *Cluster) {
 		c.in.MayDiffer = true
@@ -379,7 +382,8 @@ func TestNewerDataIsKept(t *testing.T) {
 	})
 }
 
-// TestOldDiskOfEarlierFounding covers each way to found a cluster that has the ID of an earlier one, or the same name.
+// TestOldDiskOfEarlierFounding covers each way to found a cluster that has the ID of an earlier
+// one, or the same name.
 func TestOldDiskOfEarlierFounding(t *testing.T) {
 	sweep.Heavy(t)
 	for _, how := range []string{"list", "list at format 1", "name"} {

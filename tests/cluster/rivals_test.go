@@ -20,7 +20,8 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// within waits up to a minute, which is how soon the archive's faults must show, for a verdict of member i.
+// within waits up to a minute, which is how soon the archive's faults must show, for a verdict of
+// member i.
 func (c *Cluster) within(i int, state replkv.HealthState, text string) replkv.Health {
 	c.t.Helper()
 	for range 60 {

@@ -14,8 +14,8 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// TestMajorityRolledBack rolls back the disks of two members, which then continue without the third. Once the third is
-// back, it must stop and keep its data.
+// TestMajorityRolledBack rolls back the disks of two members, which then continue without the
+// third. Once the third is back, it must stop and keep its data.
 func TestMajorityRolledBack(t *testing.T) {
 	sweep.Heavy(t)
 	for name, test := range map[string]struct {

@@ -195,8 +195,8 @@ func TestMoreVotersWithoutWrites(t *testing.T) {
 	})
 }
 
-// TestScaleToZeroAndBack stops five replicas at once, and starts three of them again. That works only if none of the
-// three has given its vote to the other two.
+// TestScaleToZeroAndBack stops five replicas at once, and starts three of them again. That works
+// only if none of the three has given its vote to the other two.
 func TestScaleToZeroAndBack(t *testing.T) {
 	replicas(t, 5, func(t *testing.T, c *Cluster) {
 		c.settles(0, "m0 m1 m2 (m3) (m4)")
@@ -312,7 +312,8 @@ func TestStopOfAllIsQuick(t *testing.T) {
 	})
 }
 
-// TestShutdownWithoutALeaderWaitsForSlowAnswers leaves two voters that need each other, and answer late.
+// TestShutdownWithoutALeaderWaitsForSlowAnswers leaves two voters that need each other, and answer
+// late.
 func TestShutdownWithoutALeaderWaitsForSlowAnswers(t *testing.T) {
 	diskless(t, true, func(t *testing.T, c *Cluster, _ *membucket.Bucket) {
 		c.Lead(0)

@@ -156,7 +156,8 @@ func TestUnusableMemberLeavesRoom(t *testing.T) {
 	})
 }
 
-// TestRepairTakesTheLastRoom frees so little that only the fetched state justifies the entries that it needs.
+// TestRepairTakesTheLastRoom frees so little that only the fetched state justifies the entries that
+// it needs.
 func TestRepairTakesTheLastRoom(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()

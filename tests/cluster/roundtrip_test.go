@@ -23,7 +23,8 @@ import (
 	"github.com/replkv/replkv/store/disk/faultfs"
 )
 
-// spaced is the README's cluster with a round trip between all machines, and syncs of syncTime. Member 0 leads.
+// spaced is the README's cluster with a round trip between all machines, and syncs of syncTime.
+// Member 0 leads.
 type spaced struct {
 	*Cluster
 	secret  string

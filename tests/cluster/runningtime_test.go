@@ -14,8 +14,8 @@ import (
 	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
-// threeLeases creates the keys "own", "granted" and "kept", whose leases all end after ttl. That of "kept" has been
-// kept alive.
+// threeLeases creates the keys "own", "granted" and "kept", whose leases all end after ttl. That of
+// "kept" has been kept alive.
 func threeLeases(t *testing.T, db *replkv.DB, ttl time.Duration) {
 	t.Helper()
 	ctx := t.Context()

@@ -117,7 +117,8 @@ func (s *scrubbed) wantDamaged(name string) {
 	})
 }
 
-// TestScrubFindsFlips changes seeded bytes in the first half of each kind of file, which consists of blocks.
+// TestScrubFindsFlips changes seeded bytes in the first half of each kind of file, which consists
+// of blocks.
 func TestScrubFindsFlips(t *testing.T) {
 	sweep.Heavy(t)
 	s, random := newScrubbed(t), rand.New(rand.NewPCG(1, 2))
@@ -155,7 +156,8 @@ func TestScrubRunsByItself(t *testing.T) {
 	}
 }
 
-// TestDamageSurvivesRestarts checks that a single store serves what verifies, and is not healthy on the same file.
+// TestDamageSurvivesRestarts checks that a single store serves what verifies, and is not healthy on
+// the same file.
 func TestDamageSurvivesRestarts(t *testing.T) {
 	s := newScrubbed(t)
 	name := s.largest("state/db-*/*.blob")
@@ -213,7 +215,8 @@ func TestSingleStoreRepairsItself(t *testing.T) {
 	}
 }
 
-// TestScrubDuringCompactions checks that files that are being written or deleted do not count as damage.
+// TestScrubDuringCompactions checks that files that are being written or deleted do not count as
+// damage.
 func TestScrubDuringCompactions(t *testing.T) {
 	sweep.Heavy(t)
 	s := newScrubbed(t)
@@ -244,7 +247,8 @@ func TestScrubAfterClose(t *testing.T) {
 	}
 }
 
-// TestSingleStoreServesWhatVerifies lets a write meet damage. The other keys must stay readable, also after a restart.
+// TestSingleStoreServesWhatVerifies lets a write meet damage. The other keys must stay readable,
+// also after a restart.
 func TestSingleStoreServesWhatVerifies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScrubbed(t)

@@ -22,8 +22,8 @@ func (c *Cluster) revision(i int) replkv.Revision {
 	return rev
 }
 
-// TestBackupIsRestoredAgain restores two backups of one cluster, one after the other. The old cluster has once had a
-// clock that was far ahead.
+// TestBackupIsRestoredAgain restores two backups of one cluster, one after the other. The old
+// cluster has once had a clock that was far ahead.
 func TestBackupIsRestoredAgain(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -66,7 +66,8 @@ func TestBackupIsRestoredAgain(t *testing.T) {
 	})
 }
 
-// TestArchiveIsRestoredAgain restores an early point after a later one, with a clock that stands still.
+// TestArchiveIsRestoredAgain restores an early point after a later one, with a clock that stands
+// still.
 func TestArchiveIsRestoredAgain(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

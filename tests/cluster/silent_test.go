@@ -17,8 +17,8 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// TestRestoreBesideSilentAddresses loses three nodes whose addresses stay in the name. One has a write that the archive lacks,
-// and comes back after the restore.
+// TestRestoreBesideSilentAddresses loses three nodes whose addresses stay in the name. One has a
+// write that the archive lacks, and comes back after the restore.
 func TestRestoreBesideSilentAddresses(t *testing.T) {
 	sweep.Heavy(t)
 	diskless(t, true, func(t *testing.T, c *Cluster, b *membucket.Bucket) {

@@ -101,7 +101,8 @@ func slowApply(slow *atomic.Bool) Option {
 	}
 }
 
-// TestSoleVoterSeesWhatNonvoterHasShown holds up apply on the only voter, while a member without a vote goes ahead.
+// TestSoleVoterSeesWhatNonvoterHasShown holds up apply on the only voter, while a member without a
+// vote goes ahead.
 func TestSoleVoterSeesWhatNonvoterHasShown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var slow atomic.Bool
@@ -130,7 +131,8 @@ func TestSoleVoterSeesWhatNonvoterHasShown(t *testing.T) {
 	})
 }
 
-// TestSingleStoreWaitsForEntryInProgress reads while a committed entry is being applied. A read of a lease may have shown it.
+// TestSingleStoreWaitsForEntryInProgress reads while a committed entry is being applied. A read of
+// a lease may have shown it.
 func TestSingleStoreWaitsForEntryInProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var slow atomic.Bool
@@ -197,7 +199,8 @@ func TestCrashWhileCloseDeletesLog(t *testing.T) {
 	})
 }
 
-// TestCloseKeepsLogForArchive closes a store whose bucket is away, and then runs it once without its archive.
+// TestCloseKeepsLogForArchive closes a store whose bucket is away, and then runs it once without
+// its archive.
 func TestCloseKeepsLogForArchive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &membucket.Bucket{}
@@ -241,7 +244,8 @@ func TestStoreWithoutLogGrowsToThree(t *testing.T) {
 	})
 }
 
-// TestCachedReadsAllocateLittle counts allocations, which stand for work. A round or another goroutine would need more.
+// TestCachedReadsAllocateLittle counts allocations, which stand for work. A round or another
+// goroutine would need more.
 func TestCachedReadsAllocateLittle(t *testing.T) {
 	sweep.Alone(t, "counts the allocations of the whole process")
 	ctx := t.Context()

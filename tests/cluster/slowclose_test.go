@@ -25,7 +25,8 @@ func TestOpenAfterSlowClose(t *testing.T) {
 				t.Fatal(err)
 			}
 			fs.SetFault(func(op faultfs.Op) error {
-				// Pebble's Close syncs its log under a mutex, and whoever waited for that would stop the virtual clock.
+				// Pebble's Close syncs its log under a mutex, and whoever waited for that would
+				// stop the virtual clock.
 				if op.Is(faultfs.Sync|faultfs.SyncDir, "state") && !op.Is(faultfs.Sync, ".log") {
 					time.Sleep(pause)
 				}

@@ -14,7 +14,8 @@ import (
 	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
-// limitLinks limits the bandwidth of the links that slow selects, until the returned function is called.
+// limitLinks limits the bandwidth of the links that slow selects, until the returned function is
+// called.
 func (c ailing) limitLinks(bytes int, slow func(from, to int) bool) (free func()) {
 	set := func(bytes int) {
 		for i, from := range c.in.Members {

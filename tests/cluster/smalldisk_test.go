@@ -16,8 +16,9 @@ import (
 	"github.com/replkv/replkv/store/raftlog"
 )
 
-// onFullSmallDisk fills a disk of 64 MiB with a single store, starts that again, and calls test with the number of its keys.
-// The cache is the default of a machine with 8 GiB, whose usual memtable would exceed the disk's reserve.
+// onFullSmallDisk fills a disk of 64 MiB with a single store, starts that again, and calls test
+// with the number of its keys. The cache is the default of a machine with 8 GiB, whose usual
+// memtable would exceed the disk's reserve.
 func onFullSmallDisk(t *testing.T, test func(t *testing.T, db *replkv.DB, keys int)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -30,7 +31,8 @@ func onFullSmallDisk(t *testing.T, test func(t *testing.T, db *replkv.DB, keys i
 	})
 }
 
-// fillUpTo writes that many values of 50 kB, or fewer if the store becomes full, and returns their number.
+// fillUpTo writes that many values of 50 kB, or fewer if the store becomes full, and returns their
+// number.
 func fillUpTo(t *testing.T, db *replkv.DB, most int) (keys int) {
 	value, random := make([]byte, 50_000), rand.NewChaCha8([32]byte{})
 	for ; keys < most; keys++ {
@@ -72,7 +74,8 @@ func TestFullSmallDiskFreesSpace(t *testing.T) {
 	})
 }
 
-// TestDeletionDuringBackupOnFullDisk checks that no copy uses the reserve while a backup keeps the old files.
+// TestDeletionDuringBackupOnFullDisk checks that no copy uses the reserve while a backup keeps the
+// old files.
 func TestDeletionDuringBackupOnFullDisk(t *testing.T) {
 	sweep.Heavy(t)
 	onFullSmallDisk(t, func(t *testing.T, db *replkv.DB, keys int) {
@@ -95,8 +98,9 @@ func TestDeletionDuringBackupOnFullDisk(t *testing.T) {
 	})
 }
 
-// TestCopyThatDoesNotFitWaits has a segment of 15 MB, of which 10 MB stay. Half of its changes are gone, because the
-// deletions count too. The store as a whole may compress well, and newer writes may wait for a flush.
+// TestCopyThatDoesNotFitWaits has a segment of 15 MB, of which 10 MB stay. Half of its changes are
+// gone, because the deletions count too. The store as a whole may compress well, and newer writes
+// may wait for a flush.
 func TestCopyThatDoesNotFitWaits(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()

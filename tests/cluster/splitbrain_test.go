@@ -14,7 +14,8 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// runAlone lets each member run once with a list that has only itself, which makes it a single store.
+// runAlone lets each member run once with a list that has only itself, which makes it a single
+// store.
 func (c *listed) runAlone(members ...int) {
 	c.t.Helper()
 	for _, i := range members {

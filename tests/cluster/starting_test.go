@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// TestAddVoterThatIsStarting adds a member a moment before it listens, as a script does that has just started it.
+// TestAddVoterThatIsStarting adds a member a moment before it listens, as a script does that has
+// just started it.
 func TestAddVoterThatIsStarting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 1)

@@ -14,8 +14,8 @@ import (
 	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
-// TestStartsStayCheap compares a start and an idle minute after many restores with the cheapest such start after a few. The
-// cost varies with the number of restores since the last base.
+// TestStartsStayCheap compares a start and an idle minute after many restores with the cheapest
+// such start after a few. The cost varies with the number of restores since the last base.
 func TestStartsStayCheap(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {

@@ -13,7 +13,8 @@ import (
 	"github.com/replkv/replkv/replkvtest"
 )
 
-// TestEveryStep takes each step in the table of operations through the codec, apply and the client's protocol.
+// TestEveryStep takes each step in the table of operations through the codec, apply and the
+// client's protocol.
 func TestEveryStep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := replkvtest.Open(t)
@@ -37,7 +38,8 @@ func TestEveryStep(t *testing.T) {
 	})
 }
 
-// TestEveryStepLimitsItsValue repeats a large step on one key. The member's limit sees only what each step carries.
+// TestEveryStepLimitsItsValue repeats a large step on one key. The member's limit sees only what
+// each step carries.
 func TestEveryStepLimitsItsValue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, large := replkvtest.Open(t), bytes.Repeat([]byte("1"), 1<<20)

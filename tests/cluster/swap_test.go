@@ -13,9 +13,9 @@ import (
 	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
-// racyMove is why addresses do not change under the race detector. raft v1.7.3 reads a follower's ID while it replaces
-// the follower's entry to change its address (updateLastAppended, without peerLock). The race is harmless, because both
-// entries have the same ID.
+// racyMove is why addresses do not change under the race detector. raft v1.7.3 reads a follower's
+// ID while it replaces the follower's entry to change its address (updateLastAppended, without
+// peerLock). The race is harmless, because both entries have the same ID.
 const racyMove = "raft has a harmless data race when an address changes"
 
 func TestSwappedAddressesAreStored(t *testing.T) {

@@ -66,7 +66,8 @@ func TestArchiveOutlivesItsMembers(t *testing.T) {
 	})
 }
 
-// disposable runs a member on a new disk, sets a key, and shuts it down. It returns the keys that it found.
+// disposable runs a member on a new disk, sets a key, and shuts it down. It returns the keys that
+// it found.
 func disposable(t *testing.T, a archive.Config, key string, stay time.Duration) (found []string, rev replkv.Revision) {
 	t.Helper()
 	cfg := cluster.InMemory()
@@ -115,8 +116,9 @@ func TestRestoreEmpty(t *testing.T) {
 			t.Errorf("the grandparent has %v with the error %v", got.Items, err)
 		}
 		wantRefused(t, archive.Source{Bucket: b, Revision: revs[0] + 1}, archive.ErrNoPoint, "gap", "the cluster that was restored")
-		// Each run adds a base, because the last one is older than half the retention. The retention counts from the
-		// last of those, and reaches back into the third run from the end.
+		// Each run adds a base, because the last one is older than half the retention. The
+		// retention counts from the last of those, and reaches back into the third run from the
+		// end.
 		for i := 3; i < len(keys); i++ {
 			run(i, 25*time.Second)
 		}
@@ -310,7 +312,8 @@ func TestNewKeyGetsBase(t *testing.T) {
 	})
 }
 
-// TestRestoreChecksWholeChunk gives a chunk the name of another hash chain, as if its writer's state had differed.
+// TestRestoreChecksWholeChunk gives a chunk the name of another hash chain, as if its writer's
+// state had differed.
 func TestRestoreChecksWholeChunk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &membucket.Bucket{}

@@ -64,7 +64,8 @@ func TestSnapshotContinues(t *testing.T) {
 	})
 }
 
-// TestScrubYieldsToCallers checks that a scrub waits for no rate limit, unless some member has callers.
+// TestScrubYieldsToCallers checks that a scrub waits for no rate limit, unless some member has
+// callers.
 func TestScrubYieldsToCallers(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -101,7 +102,8 @@ func TestScrubYieldsToCallers(t *testing.T) {
 	})
 }
 
-// TestBackupYieldsToSlowWrites checks that a member does not look idle between the ends of writes that take long.
+// TestBackupYieldsToSlowWrites checks that a member does not look idle between the ends of writes
+// that take long.
 func TestBackupYieldsToSlowWrites(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {

@@ -31,7 +31,8 @@ type troubled struct {
 	bucket  membucket.Bucket
 }
 
-// troubles are what a member must survive. Only the function show is required. It returns true once the trouble has had its effect.
+// troubles are what a member must survive. Only the function show is required. It returns true once
+// the trouble has had its effect.
 var troubles = map[string]struct {
 	config func(*troubled, *replkv.Config)
 	disk   func(*troubled, disk.FS) disk.FS
@@ -124,7 +125,8 @@ func (s *troubled) healthy() (err error) {
 	return err
 }
 
-// TestTroublesPass checks that both of the README's configurations become healthy after each trouble, without a restart or a write.
+// TestTroublesPass checks that both of the README's configurations become healthy after each
+// trouble, without a restart or a write.
 func TestTroublesPass(t *testing.T) {
 	sweep.Heavy(t)
 	for name, trouble := range troubles {

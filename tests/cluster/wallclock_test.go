@@ -14,7 +14,8 @@ import (
 	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
-// wallClock turns WallClockTTL on. A cluster of one member becomes a single store, which has no address.
+// wallClock turns WallClockTTL on. A cluster of one member becomes a single store, which has no
+// address.
 func wallClock(c *Cluster) {
 	c.config = func(_ int, cfg *replkv.Config) {
 		if cfg.WallClockTTL = true; c.in.Len() == 1 {
@@ -33,7 +34,8 @@ func skewed(skew func(i int) time.Duration) Option {
 	}
 }
 
-// outage ends all members with end, and starts them after a while. In a cluster, it waits until they are ready.
+// outage ends all members with end, and starts them after a while. In a cluster, it waits until
+// they are ready.
 func (c *Cluster) outage(end func(i int), lasts time.Duration) {
 	if c.restartAll(end, lasts); c.Len() > 1 {
 		c.WaitReady()
@@ -79,7 +81,8 @@ func hold(t *testing.T, db *replkv.DB, key string, ttl time.Duration) replkv.Lea
 	return id
 }
 
-// TestWallClockTTL stops, kills and restarts stores at random. Keys end on time, and a lock outlasts any downtime.
+// TestWallClockTTL stops, kills and restarts stores at random. Keys end on time, and a lock
+// outlasts any downtime.
 func TestWallClockTTL(t *testing.T) {
 	const slack = 100 * time.Millisecond // for rounding, and for the commit that deletes a key
 	for _, members := range []int{1, 3} {
@@ -171,7 +174,8 @@ func TestFirstCallAwaitsOverdueKeys(t *testing.T) {
 	})
 }
 
-// TestSteadyExpiryHoldsUpNoCall has keys that end faster than a commit takes, for longer than Ready should wait.
+// TestSteadyExpiryHoldsUpNoCall has keys that end faster than a commit takes, for longer than Ready
+// should wait.
 func TestSteadyExpiryHoldsUpNoCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 3, wallClock)
@@ -193,7 +197,8 @@ func TestSteadyExpiryHoldsUpNoCall(t *testing.T) {
 	})
 }
 
-// TestLocksTrustNoClock hands the leadership to a member whose clock is an hour ahead. That sets all granted leases running.
+// TestLocksTrustNoClock hands the leadership to a member whose clock is an hour ahead. That sets
+// all granted leases running.
 func TestLocksTrustNoClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ahead atomic.Int64

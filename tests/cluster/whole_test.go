@@ -100,7 +100,8 @@ func judgments(t *testing.T, fs disk.FS) map[string]error {
 	return out
 }
 
-// usedStore returns the disk of a single store that has been closed, or killed with writes that only its log has.
+// usedStore returns the disk of a single store that has been closed, or killed with writes that
+// only its log has.
 func usedStore(t *testing.T, killed bool) *disk.Mem {
 	mem := disk.NewMem()
 	for run := range 2 {
@@ -174,7 +175,8 @@ func TestRecoverSavesTheStateWithoutALog(t *testing.T) {
 	})
 }
 
-// TestRefusedOpenLosesNothing removes files, and puts them back after Open has refused the directory.
+// TestRefusedOpenLosesNothing removes files, and puts them back after Open has refused the
+// directory.
 func TestRefusedOpenLosesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		whole := disk.NewMem()

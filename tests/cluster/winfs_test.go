@@ -14,8 +14,8 @@ import (
 )
 
 // winFS is a file system with the rules of Windows. Paths are joined with backslashes. An open file
-// cannot be renamed, replaced or removed, and neither can a directory that contains one. Any attempt
-// fails the test, because the caller may ignore the error.
+// cannot be renamed, replaced or removed, and neither can a directory that contains one. Any
+// attempt fails the test, because the caller may ignore the error.
 type winFS struct {
 	disk.FS
 	t testing.TB

@@ -45,7 +45,8 @@ func convert(fs disk.FS) error {
 	return d.Close()
 }
 
-// afterFault checks a directory whose conversion was interrupted. before contains its original files.
+// afterFault checks a directory whose conversion was interrupted. before contains its original
+// files.
 func (d *data) afterFault(t *testing.T, mem *disk.Mem, before map[string]string) {
 	t.Helper()
 	const current = "data/state/CURRENT"
@@ -99,7 +100,8 @@ func TestCrashDuringConversion(t *testing.T) {
 	}
 }
 
-// TestErrorDuringConversion fills the disk at an operation that changes it. An exhaustive run tries each.
+// TestErrorDuringConversion fills the disk at an operation that changes it. An exhaustive run tries
+// each.
 func TestErrorDuringConversion(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()

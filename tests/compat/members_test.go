@@ -63,8 +63,8 @@ func TestMemberThatHasNotJoined(t *testing.T) {
 	}, "unflushed")
 }
 
-// TestLateConversion converts a member after the others have moved on. It has missed entries of format
-// 0, among them the removal of a member.
+// TestLateConversion converts a member after the others have moved on. It has missed entries of
+// format 0, among them the removal of a member.
 func TestLateConversion(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()

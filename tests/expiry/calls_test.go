@@ -26,7 +26,8 @@ func plainKey(i int) string { return fmt.Sprint("key/", i) }
 func (r *run) anyKey() string    { return plainKey(r.rng.IntN(plainKeys)) }
 func (r *run) anyRecord() string { return fmt.Sprint(r.rng.IntN(3)) }
 
-// anyLease returns the lease of a key, of a record or of the last Grant, which may have ended. It may return nil.
+// anyLease returns the lease of a key, of a record or of the last Grant, which may have ended. It
+// may return nil.
 func (r *run) anyLease() *lease {
 	ofKey := r.items[r.anyKey()].lease
 	return pick(r, ofKey, ofKey, ofKey, r.items[records+r.anyRecord()].lease, r.lastGrant)

@@ -19,7 +19,8 @@ const (
 	restored
 )
 
-// mayAdd returns by how much the loss of a leader may extend a lease, according to docs/internals/requests.md.
+// mayAdd returns by how much the loss of a leader may extend a lease, according to
+// docs/internals/requests.md.
 func (r *run) mayAdd(l *lease, how loss, downtime time.Duration) time.Duration {
 	onDisk := r.format >= command.Format5 && !l.granted
 	switch {
@@ -35,7 +36,8 @@ func (r *run) mayAdd(l *lease, how loss, downtime time.Duration) time.Duration {
 	return downtime + min(l.ttl, time.Minute)
 }
 
-// loseLeader runs a fault, starts the members that are down, and compares all of them with the model.
+// loseLeader runs a fault, starts the members that are down, and compares all of them with the
+// model.
 func (r *run) loseLeader(how loss, fault func()) {
 	began := time.Now()
 	fault()
@@ -63,7 +65,8 @@ func (r *run) crashAll() {
 	})
 }
 
-// installSnapshot makes a follower miss calls that the log then drops, and lets it lead with the state that it receives.
+// installSnapshot makes a follower miss calls that the log then drops, and lets it lead with the
+// state that it receives.
 func (r *run) installSnapshot() {
 	r.through = r.leader()
 	behind := (r.through + 1) % members
@@ -113,7 +116,8 @@ func (r *run) upgrade() {
 	r.awaitConversion()
 }
 
-// upgradeAndCrash has more leases than two entries convert, and crashes after the first of these entries.
+// upgradeAndCrash has more leases than two entries convert, and crashes after the first of these
+// entries.
 func (r *run) upgradeAndCrash() {
 	const txns, keys = 3, 800
 	for i := range txns {

@@ -17,7 +17,8 @@ const (
 	callTime = 400 * time.Millisecond // enough for a call and its checks
 )
 
-// changes returns the events since the last call, by revision. It moves those of index rows into the model.
+// changes returns the events since the last call, by revision. It moves those of index rows into
+// the model.
 func (r *run) changes() (out [][]replkv.Event) {
 	newest, err := r.db().Revision(r.ctx)
 	r.check(err)
@@ -76,7 +77,8 @@ func (r *run) expect(want effects) {
 	}
 }
 
-// match compares the events of a revision with the effects, learns the IDs of new leases, and applies the effects.
+// match compares the events of a revision with the effects, learns the IDs of new leases, and
+// applies the effects.
 func (r *run) match(events []replkv.Event, want effects) {
 	if len(events) != len(want) {
 		r.t.Fatalf("got the events %+v, want those of %q", events, slices.Sorted(maps.Keys(want)))
@@ -156,7 +158,8 @@ func (r *run) listLeases() map[*lease]bool {
 	return listed
 }
 
-// sameLease judges an answer that has just arrived. The leader must then keep to the time that it has reported.
+// sameLease judges an answer that has just arrived. The leader must then keep to the time that it
+// has reported.
 func (r *run) sameLease(info replkv.LeaseInfo, asked time.Time) *lease {
 	l := r.byID[info.ID]
 	if !r.leases[l] || info.TTL != l.ttl || info.Remaining > l.ttl {
@@ -178,8 +181,8 @@ func (r *run) sameLease(info replkv.LeaseInfo, asked time.Time) *lease {
 	return l
 }
 
-// pass lets at least d pass, and looks at each lease just before its end and after it. It returns when no lease will end
-// within quiet, so that the model knows the result of the next call.
+// pass lets at least d pass, and looks at each lease just before its end and after it. It returns
+// when no lease will end within quiet, so that the model knows the result of the next call.
 func (r *run) pass(d, quiet time.Duration) {
 	for end := time.Now().Add(d); ; {
 		r.observe()

@@ -63,8 +63,8 @@ func (m *model) newLease(ttl time.Duration, called time.Time) *lease {
 // effects are the changes of one revision by key. A deletion is nil.
 type effects map[string]*item
 
-// plan returns the effects of a transaction's steps, and creates or renews their leases. Each step sees the state before
-// the transaction.
+// plan returns the effects of a transaction's steps, and creates or renews their leases. Each step
+// sees the state before the transaction.
 func (m *model) plan(called time.Time, ops []replkv.Op) effects {
 	out := effects{}
 	for _, op := range ops {

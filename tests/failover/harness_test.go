@@ -137,7 +137,8 @@ func rejectPort(b *testbed, leader int) {
 	}
 }
 
-// failOver returns how long the fault and a Set on a follower take together, and how many terms have begun meanwhile.
+// failOver returns how long the fault and a Set on a follower take together, and how many terms
+// have begun meanwhile.
 func (b *testbed) failOver(leader int, f fault) (pause time.Duration, terms uint64) {
 	follower := b.DB((leader + 1) % b.Len())
 	ctx, cancel := context.WithTimeout(b.t.Context(), time.Minute)

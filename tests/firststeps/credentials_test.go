@@ -27,7 +27,8 @@ func (s *site) client(lifetime time.Duration) *client.Client {
 	return c
 }
 
-// follow starts a Mirror and a busy worker. The function returns the errors of those that have ended.
+// follow starts a Mirror and a busy worker. The function returns the errors of those that have
+// ended.
 func (s *site) follow(c *client.Client) func() (mirror, worker error) {
 	m, err := replkv.Table[int]{Store: c, Prefix: "config/"}.Mirror(s.Context())
 	s.must(err)

@@ -10,7 +10,8 @@ import (
 	"github.com/replkv/replkv"
 )
 
-// found starts three members on a slow network. It returns as soon as one leads, which is before the format has been raised.
+// found starts three members on a slow network. It returns as soon as one leads, which is before
+// the format has been raised.
 func (s *site) found() (leader, follower, other *replkv.DB) {
 	var dbs []*replkv.DB
 	ids := []string{"a", "b", "c"}

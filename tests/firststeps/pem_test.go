@@ -21,7 +21,8 @@ import (
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
-// dialPEM connects to a member as a program in another language does, with a new credential for the prefix shop/.
+// dialPEM connects to a member as a program in another language does, with a new credential for the
+// prefix shop/.
 func (s *site) dialPEM(member, name string, lifetime time.Duration) *grpc.ClientConn {
 	a, err := secret.Parse(s.secret)
 	s.must(err)

@@ -15,8 +15,9 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// smallDisk is a file system in memory that has a size. As on a real one, a file takes whole blocks, and keeps them
-// until its last name and its last handle are gone. A write that does not fit fails.
+// smallDisk is a file system in memory that has a size. As on a real one, a file takes whole
+// blocks, and keeps them until its last name and its last handle are gone. A write that does not
+// fit fails.
 type smallDisk struct {
 	*disk.Mem
 	total int64
@@ -166,7 +167,8 @@ func (d *smallDisk) below(name string) map[string]*inode {
 	return found
 }
 
-// OpenDir returns a directory that needs no sync, because the test only kills processes. A synced name would survive its removal.
+// OpenDir returns a directory that needs no sync, because the test only kills processes. A synced
+// name would survive its removal.
 func (d *smallDisk) OpenDir(name string) (vfs.File, error) {
 	dir, err := d.Mem.OpenDir(name)
 	if err != nil {

@@ -26,8 +26,8 @@ func play(t *testing.T, seed uint64, s setting, scene func(w *world)) {
 
 func pick[T any](r *rand.Rand, of ...T) T { return of[r.IntN(len(of))] }
 
-// drawSetting returns disks on which the store can take 48 MiB before it is refused, because a seed costs what it writes.
-// If whole is true, a single store may take all of its disk.
+// drawSetting returns disks on which the store can take 48 MiB before it is refused, because a seed
+// costs what it writes. If whole is true, a single store may take all of its disk.
 func drawSetting(r *rand.Rand, whole bool) setting {
 	s := setting{members: pick(r, 1, 1, 3), total: pick[int64](r, 64, 64, 64, 100, 256, 512, 1024) * mib, archived: r.IntN(4) == 0}
 	if s.free = s.total/4 + 48*mib; whole && s.members == 1 {

@@ -13,7 +13,8 @@ import (
 	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
-// TestKeepAlivesLeaveTheReserve logs keep-alives on a full disk, without a pause, until they have written several times its reserve.
+// TestKeepAlivesLeaveTheReserve logs keep-alives on a full disk, without a pause, until they have
+// written several times its reserve.
 func TestKeepAlivesLeaveTheReserve(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -71,7 +72,8 @@ func (w *world) logins(ttl time.Duration, n, keyBytes int) []replkv.LeaseInfo {
 	return leases
 }
 
-// keepAlive renews each lease once, with many callers. Each stops at its first error, and one of those is returned.
+// keepAlive renews each lease once, with many callers. Each stops at its first error, and one of
+// those is returned.
 func (w *world) keepAlive(db *replkv.DB, leases []replkv.LeaseInfo) error {
 	errs := make([]error, 200)
 	var wg sync.WaitGroup
@@ -99,7 +101,8 @@ func TestKeepAlivesOfLongKeys(t *testing.T) {
 	})
 }
 
-// TestKeepAlivesWaitForRoom has too little space for compactions: in a single store, or on both followers.
+// TestKeepAlivesWaitForRoom has too little space for compactions: in a single store, or on both
+// followers.
 func TestKeepAlivesWaitForRoom(t *testing.T) {
 	sweep.Heavy(t)
 	for _, members := range []int{1, 3} {
@@ -138,7 +141,8 @@ func TestKeepAlivesWaitForRoom(t *testing.T) {
 	}
 }
 
-// TestKeepAlivesLeaveRoomToExpire has just enough space for the compactions that the expiry of all keys needs.
+// TestKeepAlivesLeaveRoomToExpire has just enough space for the compactions that the expiry of all
+// keys needs.
 func TestKeepAlivesLeaveRoomToExpire(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {

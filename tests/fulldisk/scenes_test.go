@@ -14,8 +14,8 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// These are scenes that few seeds reach in their pure form. Long keys have the same effect as many short ones, at a
-// fraction of the cost.
+// These are scenes that few seeds reach in their pure form. Long keys have the same effect as many
+// short ones, at a fraction of the cost.
 
 var smallest = setting{members: 1, total: 64 * mib, free: 64 * mib}
 
@@ -34,7 +34,8 @@ func (w *world) enlarge(member int) {
 	d.total, d.free = d.total+10_000*mib, d.free+10_000*mib
 }
 
-// leave lets another program take all of a member's disk but so many bytes, also of what the member then frees.
+// leave lets another program take all of a member's disk but so many bytes, also of what the member
+// then frees.
 func (w *world) leave(member int, bytes int64) {
 	d := w.disks[member]
 	w.must("MkdirAll", d.MkdirAll("neighbour", 0o700))
@@ -46,7 +47,8 @@ func (w *world) leave(member int, bytes int64) {
 	}
 }
 
-// TestDeletingThroughLargerDisk deletes through a member that has room, while the other two are full.
+// TestDeletingThroughLargerDisk deletes through a member that has room, while the other two are
+// full.
 func TestDeletingThroughLargerDisk(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -66,7 +68,8 @@ func TestDeletingThroughLargerDisk(t *testing.T) {
 	})
 }
 
-// TestDeletingBesideAWrite checks that a write in the same Txn does not hide a deletion from the followers' limit.
+// TestDeletingBesideAWrite checks that a write in the same Txn does not hide a deletion from the
+// followers' limit.
 func TestDeletingBesideAWrite(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -100,7 +103,8 @@ func TestDeletingWithoutOneVoter(t *testing.T) {
 	})
 }
 
-// TestDeletingPastOneFullFollower checks that a follower that deletions cannot save holds them up only for a while.
+// TestDeletingPastOneFullFollower checks that a follower that deletions cannot save holds them up
+// only for a while.
 func TestDeletingPastOneFullFollower(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -227,7 +231,8 @@ func TestLocksEndWhileDeletionsWait(t *testing.T) {
 	})
 }
 
-// TestLogOfLargeDisk opens a store on the smallest disk, which its log with files of 16 MiB and a spare file fill to the last byte.
+// TestLogOfLargeDisk opens a store on the smallest disk, which its log with files of 16 MiB and a
+// spare file fill to the last byte.
 func TestLogOfLargeDisk(t *testing.T) {
 	sweep.Heavy(t)
 	play(t, 0, setting{members: 1, total: 100 << 30, free: 100 << 30}, func(w *world) {

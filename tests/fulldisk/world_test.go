@@ -25,7 +25,8 @@ type setting struct {
 	archived    bool
 }
 
-// world is a single store or a cluster with the default settings, its disks, and what its owner has written.
+// world is a single store or a cluster with the default settings, its disks, and what its owner has
+// written.
 type world struct {
 	*testing.T
 	*rand.Rand
@@ -109,7 +110,8 @@ func (w *world) running() (dbs []*replkv.DB) {
 	return dbs
 }
 
-// db returns a member that is up to date. One whose disk cannot hold a second state may be behind until data is deleted.
+// db returns a member that is up to date. One whose disk cannot hold a second state may be behind
+// until data is deleted.
 func (w *world) db() *replkv.DB {
 	w.Helper()
 	if w.check(); w.cluster == nil {
@@ -191,7 +193,8 @@ func (w *world) stop(i int, kill bool) {
 	}
 }
 
-// beginBackup starts a backup whose reader stalls until endBackups, so that the member keeps the files of its state.
+// beginBackup starts a backup whose reader stalls until endBackups, so that the member keeps the
+// files of its state.
 func (w *world) beginBackup() {
 	db, done := w.db(), make(chan struct{})
 	r, out := io.Pipe()

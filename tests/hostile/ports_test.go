@@ -26,7 +26,8 @@ import (
 // commandFiles is how many descriptors a command may open.
 const commandFiles = 1536
 
-// Connections that are left open, on all ports of a command at once, must leave room for the store, its clients and its probes.
+// Connections that are left open, on all ports of a command at once, must leave room for the store,
+// its clients and its probes.
 func TestEveryPortOfReplkv(t *testing.T) {
 	a, text := reserve(t, 3), secret.Generate()
 	t.Setenv("REPLKV_SECRET", text)
@@ -105,9 +106,11 @@ func fetch(ctx context.Context, url, body string) error {
 	return nil
 }
 
-// floodEveryPort opens more connections to each port than the process has descriptors, in several manners. Then use must succeed.
+// floodEveryPort opens more connections to each port than the process has descriptors, in several
+// manners. Then use must succeed.
 func floodEveryPort(t *testing.T, p *process.Process, addrs []string, use func(context.Context) []error) {
-	// It allows for the time that the command needs to accept the flood, which is far less than its timeouts for idle connections.
+	// It allows for the time that the command needs to accept the flood, which is far less than its
+	// timeouts for idle connections.
 	works := func(when string, patience time.Duration) {
 		t.Helper()
 		ctx, cancel := context.WithTimeout(t.Context(), patience)

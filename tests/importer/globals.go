@@ -20,7 +20,8 @@ import (
 // documentedRoutes are the routes that docs/install.md says an import adds to http.DefaultServeMux.
 var documentedRoutes = []string{"/debug/events", "/debug/requests", "GET /debug/vars"}
 
-// checkGlobals returns an error if the program has a flag, or other routes than the documented ones. It defines none itself.
+// checkGlobals returns an error if the program has a flag, or other routes than the documented
+// ones. It defines none itself.
 func checkGlobals() error {
 	var flags []string
 	flag.VisitAll(func(f *flag.Flag) { flags = append(flags, f.Name) })
@@ -33,7 +34,8 @@ func checkGlobals() error {
 	return nil
 }
 
-// routes returns the sorted patterns in a mux's tree. It needs reflection, because a ServeMux cannot list its routes.
+// routes returns the sorted patterns in a mux's tree. It needs reflection, because a ServeMux
+// cannot list its routes.
 func routes(v reflect.Value) (patterns []string) {
 	switch v.Kind() {
 	case reflect.Pointer:

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// mostLogBytes is the bound of docs/internals/storage.md: the defaults of SnapshotLogBytes and TrailingLogBytes,
-	// and the files that are kept for reuse.
+	// mostLogBytes is the bound of docs/internals/storage.md: the defaults of SnapshotLogBytes and
+	// TrailingLogBytes, and the files that are kept for reuse.
 	mostLogBytes = (64 + 16 + 64) << 20
 	// stateAllowance is what a state may take beyond twice its live data.
 	stateAllowance = 16e6
@@ -18,8 +18,9 @@ const (
 	mostFilesSoon = 100
 )
 
-// mostArchiveAge returns how old an object may be. An archive keeps the newest base that is older than
-// the retention. It writes a base after half of the retention, and deletes after a quarter of it.
+// mostArchiveAge returns how old an object may be. An archive keeps the newest base that is older
+// than the retention. It writes a base after half of the retention, and deletes after a quarter of
+// it.
 func mostArchiveAge(retention time.Duration) time.Duration {
 	const maxLoss = 5 * time.Second // the default, within which the uploader notices that either is due
 	return retention + min(retention/2, 24*time.Hour) + min(retention/4, time.Hour) + maxLoss
@@ -44,10 +45,12 @@ func judge(r record) (problems []string) {
 		grows(filesFigure, median, 1.5)
 		grows(cpuFigure, median, 2)
 	} else {
-		// A short sample either contains a burst of background work or does not. A median would jump
-		// between the two kinds, but a cost that grows with the uptime also raises the cheapest sample.
+		// A short sample either contains a burst of background work or does not. A median would
+		// jump between the two kinds, but a cost that grows with the uptime also raises the
+		// cheapest sample.
 		grows(allocatedFigure, slices.Min[[]float64], 2)
-		// The number of files rises with each flush and falls with each merge. A short life sees one such cycle at most.
+		// The number of files rises with each flush and falls with each merge. A short life sees
+		// one such cycle at most.
 		for _, f := range []figure{openFilesFigure, filesFigure} {
 			if last := r.values(f, 5); len(last) > 0 && median(last) > mostFilesSoon {
 				fail("%s: there are %v, but the bound of a short life is %d", f.name, median(last), mostFilesSoon)

@@ -28,7 +28,8 @@ type form struct {
 func formOf(t *testing.T, l life) form {
 	switch v := os.Getenv("REPLKV_LIFE"); v {
 	case "":
-		// Samples are so frequent that some in each fifth contain no flush and no base of the archive.
+		// Samples are so frequent that some in each fifth contain no flush and no base of the
+		// archive.
 		if l.members > 1 {
 			return form{span: 5 * time.Minute, samples: 30}
 		}
@@ -72,10 +73,12 @@ func TestLives(t *testing.T) {
 func runInChild(t *testing.T) {
 	cmd := exec.Command(os.Args[0], "-test.v", "-test.run=^"+strings.ReplaceAll(regexp.QuoteMeta(t.Name()), "/", "$/^")+"$")
 	if end, ok := t.Deadline(); ok {
-		// The child times out first, so that it prints its goroutines and does not outlive this process.
+		// The child times out first, so that it prints its goroutines and does not outlive this
+		// process.
 		cmd.Args = append(cmd.Args, "-test.timeout="+max(time.Until(end)*19/20, time.Millisecond).String())
 	}
-	// With more processors, most of the CPU time goes into waking threads whenever the clock advances.
+	// With more processors, most of the CPU time goes into waking threads whenever the clock
+	// advances.
 	cmd.Env = append(os.Environ(), childVariable+"=1", "GOMAXPROCS=1")
 	var out process.Log
 	cmd.Stdout, cmd.Stderr = &out, &out

@@ -63,7 +63,8 @@ func heartbeat(w *world) (func(int), func()) {
 	return func(int) { w.set("heartbeat", 300) }, nil
 }
 
-// commands opens the store only for one write at a time, and closes it at once or after two seconds.
+// commands opens the store only for one write at a time, and closes it at once or after two
+// seconds.
 func commands(w *world) (func(int), func()) {
 	check(w.t, w.db.Close())
 	return func(i int) {
@@ -124,7 +125,8 @@ func failovers(w *world) (func(int), func()) {
 	}, nil
 }
 
-// sessions has web sessions under random keys. Most expire, some are extended first, and some are deleted.
+// sessions has web sessions under random keys. Most expire, some are extended first, and some are
+// deleted.
 func sessions(w *world) (func(int), func()) {
 	const ttl = 5 * time.Minute
 	var recent [8]string

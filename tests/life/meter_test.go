@@ -78,7 +78,8 @@ func liveHeap() int64 {
 	return int64(mem.HeapAlloc)
 }
 
-// usage returns the number and the size of the files below dir. A file with several links counts each time.
+// usage returns the number and the size of the files below dir. A file with several links counts
+// each time.
 func (m *meter) usage(dir string) (files, bytes int64) {
 	check(m.w.t, filepath.WalkDir(dir, func(name string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {

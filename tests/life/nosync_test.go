@@ -6,8 +6,8 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// noSync is a disk whose syncs do nothing. No life has a crash, and a week has so many syncs that the
-// latency of the machine's disk would determine how long the test takes.
+// noSync is a disk whose syncs do nothing. No life has a crash, and a week has so many syncs that
+// the latency of the machine's disk would determine how long the test takes.
 type noSync struct{ disk.FS }
 
 func (fs noSync) Unwrap() vfs.FS { return fs.FS }

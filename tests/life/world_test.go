@@ -106,8 +106,8 @@ func (w *world) crash() {
 	w.open()
 }
 
-// datedBucket gives the files of an archive.Dir the virtual time. An archive deletes only what is old
-// by the bucket's clock.
+// datedBucket gives the files of an archive.Dir the virtual time. An archive deletes only what is
+// old by the bucket's clock.
 type datedBucket struct {
 	archive.Bucket
 	dir string

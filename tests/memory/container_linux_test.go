@@ -15,7 +15,8 @@ import (
 
 const mib = 1 << 20
 
-// presentLimit covers the cgroups with files that state the limit $0, for either version of cgroups, and runs its arguments.
+// presentLimit covers the cgroups with files that state the limit $0, for either version of
+// cgroups, and runs its arguments.
 const presentLimit = `mount -t tmpfs limit /sys/fs/cgroup || exit
 for path in $(cut -d: -f3- /proc/self/cgroup); do
 	for file in "$path/memory.max" "/memory$path/memory.limit_in_bytes"; do

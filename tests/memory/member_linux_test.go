@@ -22,7 +22,8 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// runMember opens a store as the README's programs do, and then answers each line of its input with one line.
+// runMember opens a store as the README's programs do, and then answers each line of its input with
+// one line.
 func runMember(dir string) {
 	cfg := replkv.Config{Dir: dir, Logger: slog.Default()}
 	if cfg.Peers = os.Getenv("MEMBER_PEERS"); cfg.Peers != "" {
@@ -44,7 +45,8 @@ func runMember(dir string) {
 	}
 }
 
-// obey runs "set FIRST END SIZE TTL", "count" or "backup". The answer is a number of keys or of bytes.
+// obey runs "set FIRST END SIZE TTL", "count" or "backup". The answer is a number of keys or of
+// bytes.
 func obey(db *replkv.DB, line string) (n int, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()

@@ -22,7 +22,8 @@ import (
 const (
 	processors     = 2
 	busyGoroutines = 32
-	// leastLatency is the mean wait for a processor that proves the peak. The usual wait is about 300 ms.
+	// leastLatency is the mean wait for a processor that proves the peak. The usual wait is about
+	// 300 ms.
 	leastLatency = 50 * time.Millisecond
 )
 
@@ -37,7 +38,8 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// runMember is the application. It executes the commands on its standard input, and confirms each one.
+// runMember is the application. It executes the commands on its standard input, and confirms each
+// one.
 func runMember(cfg replkv.Config, probes string) error {
 	ctx, out := context.Background(), reporter{os.Stdout, cfg.ID}
 	db, err := replkv.Open(cfg)
@@ -90,8 +92,8 @@ func runMember(cfg replkv.Config, probes string) error {
 	return nil
 }
 
-// holdProcessor looks like a computation to Go's scheduler, which is not notified of a raw system call.
-// It needs no core, so that three members can be busy on a small machine.
+// holdProcessor looks like a computation to Go's scheduler, which is not notified of a raw system
+// call. It needs no core, so that three members can be busy on a small machine.
 func holdProcessor() {
 	for {
 		rawSleep(2 * time.Millisecond)

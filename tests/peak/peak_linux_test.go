@@ -31,7 +31,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// TestPeak uses each member in three ways: embedded, through a client in its busy process, and through a client in an idle process.
+// TestPeak uses each member in three ways: embedded, through a client in its busy process, and
+// through a client in an idle process.
 func TestPeak(t *testing.T) {
 	if os.Getenv("REPLKV_PEAK") == "" {
 		t.Skip("set REPLKV_PEAK=1m to run this test")

@@ -66,7 +66,8 @@ func (c *caller) stop() {
 	c.calls.Wait()
 }
 
-// user holds a lock, reads, writes and watches its own key, and works on a queue that all users share.
+// user holds a lock, reads, writes and watches its own key, and works on a queue that all users
+// share.
 type user struct {
 	caller
 	store            concurrency.Store

@@ -28,7 +28,8 @@ const (
 	patience = time.Minute // only a failing run reaches it
 )
 
-// These configurations follow docs/server.md. They take the directory, the proxy's address and the members'.
+// These configurations follow docs/server.md. They take the directory, the proxy's address and the
+// members'.
 const (
 	nginxConfig = `daemon off; master_process off; pid %[1]s/pid; error_log stderr crit;
 events { worker_connections 4096; }
@@ -137,7 +138,8 @@ type application struct {
 
 	orderly atomic.Bool // no call may fail
 	stop    func()      // ends the calls
-	// These count adds that have succeeded or may have, the jobs that were enqueued, and the watches that have seen the last write.
+	// These count adds that have succeeded or may have, the jobs that were enqueued, and the
+	// watches that have seen the last write.
 	added, unknown, enqueued, woken atomic.Int64
 	done                            sync.Map // the values of finished jobs
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/replkv/replkv/store/disk/faultfs"
 )
 
-// An ailment is a fault that leaves a member running. begin makes member i sick until cure is called.
+// An ailment is a fault that leaves a member running. begin makes member i sick until cure is
+// called.
 type ailment struct {
 	name  string
 	begin func(n *nemesis, i int) (what string, cure func())

@@ -15,11 +15,12 @@ import (
 	"github.com/replkv/replkv/internal/testkit/membucket"
 )
 
-// archived reports whether the cluster of this run has an archive. The others must stay without one, because
-// an archive makes the members keep more of their logs.
+// archived reports whether the cluster of this run has an archive. The others must stay without
+// one, because an archive makes the members keep more of their logs.
 func (r *run) archived() bool { return r.cfg.Seed%3 == 1 }
 
-// disturbArchive makes the bucket fail, hang, repeat requests, list unsorted and late, and now and then fail for seconds.
+// disturbArchive makes the bucket fail, hang, repeat requests, list unsorted and late, and now and
+// then fail for seconds.
 func (r *run) disturbArchive() {
 	rng := rand.New(rand.NewPCG(r.cfg.Seed, 43))
 	var outageEnds time.Time
@@ -44,10 +45,12 @@ func (r *run) disturbArchive() {
 	})
 }
 
-// sampledPoints is how many revisions a run restores besides the ends of all spans, unless REPLKV_SIM_POINTS is "all".
+// sampledPoints is how many revisions a run restores besides the ends of all spans, unless
+// REPLKV_SIM_POINTS is "all".
 const sampledPoints = 3
 
-// checkArchive restores the points that the archive offers, and compares them with what was committed.
+// checkArchive restores the points that the archive offers, and compares them with what was
+// committed.
 func (r *run) checkArchive(ctx context.Context) error {
 	if !r.archived() || r.load.Final() == 0 {
 		return nil

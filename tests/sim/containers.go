@@ -62,7 +62,8 @@ func (o *orchestrator) start(p *pod) {
 	o.jobs.Go(func() { o.probe(c, p.member.ID, first) })
 }
 
-// probe asks /readyz until the container ends. A kubelet may probe out of turn while a container is not ready.
+// probe asks /readyz until the container ends. A kubelet may probe out of turn while a container is
+// not ready.
 func (o *orchestrator) probe(c *container, id string, next time.Duration) {
 	probe, handler := o.set.Readiness, c.db.HealthHandler()
 	for state := (kube.Readiness{}); ; next = probe.Period {

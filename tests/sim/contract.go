@@ -12,14 +12,17 @@ import (
 )
 
 const (
-	// outageLimit is the longest time without an answer from a quorum that counts as keeping it. Lasting faults have the same bound.
+	// outageLimit is the longest time without an answer from a quorum that counts as keeping it.
+	// Lasting faults have the same bound.
 	outageLimit = 15 * time.Second
-	// A restore may lack the writes of the default MaxLoss. archiveSlack allows for the upload, and for a new leader's start.
+	// A restore may lack the writes of the default MaxLoss. archiveSlack allows for the upload, and
+	// for a new leader's start.
 	maxLoss      = 5 * time.Second
 	archiveSlack = 5 * time.Second
 )
 
-// contract judges what the store promises to an orchestrator. Unlike the orchestrator, it looks into the members.
+// contract judges what the store promises to an orchestrator. Unlike the orchestrator, it looks
+// into the members.
 type contract struct {
 	r    *run
 	stop func() // ends demandQuorum or recordWrites
@@ -77,7 +80,8 @@ func (k *contract) callInTurn(call func(ctx context.Context, db *replkv.DB, n in
 	}
 }
 
-// demandQuorum requires that a majority of the voters runs at all times, and that linearizable reads keep working.
+// demandQuorum requires that a majority of the voters runs at all times, and that linearizable
+// reads keep working.
 func (k *contract) demandQuorum() {
 	k.strict = true
 	answered := time.Now()
@@ -103,8 +107,8 @@ func votersOf(s replkv.Status) (ids []string) {
 	return ids
 }
 
-// census returns the voters in the newest table that a running member has, and the status of the running members
-// that are in that table. up counts the voters among those.
+// census returns the voters in the newest table that a running member has, and the status of the
+// running members that are in that table. up counts the voters among those.
 func (k *contract) census() (voters []string, members []replkv.Status, up int) {
 	var newest replkv.Status
 	for _, db := range k.live() {
@@ -150,8 +154,8 @@ func (k *contract) admitsLoss() bool {
 	})
 }
 
-// served is called when a member has passed a probe or acknowledged a write. Only a restore may begin another
-// history, and the earlier one must never serve again.
+// served is called when a member has passed a probe or acknowledged a write. Only a restore may
+// begin another history, and the earlier one must never serve again.
 func (k *contract) served(db *replkv.DB) [16]byte {
 	s := db.Status()
 	k.mu.Lock()
@@ -197,7 +201,8 @@ func (k *contract) recordWrites() error {
 	return nil
 }
 
-// checkWrites looks for each recorded write. A restore may lose only what an earlier history had no time to archive.
+// checkWrites looks for each recorded write. A restore may lose only what an earlier history had no
+// time to archive.
 func (k *contract) checkWrites() error {
 	db, items := k.live()[0], map[string]replkv.Item{}
 	for item, err := range db.Scan(context.Background(), replkv.All()) {

@@ -13,8 +13,8 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// This file has the operator's deeds. One that destroys data waits until the cluster has recovered from the last one, as
-// with a disruption budget. Faults that pass may come at any time.
+// This file has the operator's deeds. One that destroys data waits until the cluster has recovered
+// from the last one, as with a disruption budget. Faults that pass may come at any time.
 
 // victim returns a running replica of the present founding.
 func (o *operator) victim() (i int, ok bool) {
@@ -150,7 +150,8 @@ func (o *operator) relist(addr string, d time.Duration) {
 	o.later(d, func() { o.names.List(addr, o.inUse(addr)) })
 }
 
-// scaleUp starts too few replicas for a cluster of their own, which wrong answers to look-ups could otherwise cause.
+// scaleUp starts too few replicas for a cluster of their own, which wrong answers to look-ups could
+// otherwise cause.
 func (o *operator) scaleUp() string {
 	if o.unsettled(false) != "" || o.c.In() >= mostReplicas {
 		return ""
@@ -227,8 +228,8 @@ func (o *operator) loseDisk() string {
 	return o.c.At(i).ID + " loses its disk"
 }
 
-// earlierDisk brings back a disk from an earlier start. A member cannot detect one from its present start, or from
-// before a start that the others have not heard of.
+// earlierDisk brings back a disk from an earlier start. A member cannot detect one from its present
+// start, or from before a start that the others have not heard of.
 func (o *operator) earlierDisk() string {
 	i, ok := o.dispensable()
 	unaware := func(j int) bool { return !hook.Inspect(o.c.DB(j)).Knows(o.c.DB(i)) }
@@ -243,7 +244,8 @@ func (o *operator) earlierDisk() string {
 	return o.c.At(i).ID + " has started with an earlier disk"
 }
 
-// foreignDisk starts a replica with its disk from the first founding, until somebody notices and empties it.
+// foreignDisk starts a replica with its disk from the first founding, until somebody notices and
+// empties it.
 func (o *operator) foreignDisk() string {
 	i, ok := o.dispensable()
 	if !ok || o.foreign[i] == nil {

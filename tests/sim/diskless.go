@@ -16,8 +16,8 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// ProfileDiskless replaces the nemesis with an owner who relies on the verdict, and destroys every directory while all
-// members are healthy. The cluster must come back from its archive.
+// ProfileDiskless replaces the nemesis with an owner who relies on the verdict, and destroys every
+// directory while all members are healthy. The cluster must come back from its archive.
 const ProfileDiskless = "diskless"
 
 const (
@@ -27,8 +27,8 @@ const (
 	someRestores, manyRestores = 3, 8
 )
 
-// diskless runs the lives of a cluster. What happens in them is in fates.go, the bucket is in provider.go, and the clients
-// and the judge are in ledger.go.
+// diskless runs the lives of a cluster. What happens in them is in fates.go, the bucket is in
+// provider.go, and the clients and the judge are in ledger.go.
 type diskless struct {
 	r        *run
 	c        *cluster.Cluster
@@ -125,7 +125,8 @@ func (d *diskless) configure(i int, cfg *replkv.Config) {
 	d.r.log.add(cfg.ID, "opens")
 }
 
-// begin starts the missing replicas with empty directories, and judges the first data that one of them serves.
+// begin starts the missing replicas with empty directories, and judges the first data that one of
+// them serves.
 func (d *diskless) begin(life int) error {
 	d.note("life %d begins", life)
 	streak := d.provider.lossesSinceBase()
@@ -167,7 +168,8 @@ func (d *diskless) deploy() error {
 	return d.start(i)
 }
 
-// start opens a member. A single one restores in Open, and is started again if its bucket has failed meanwhile.
+// start opens a member. A single one restores in Open, and is started again if its bucket has
+// failed meanwhile.
 func (d *diskless) start(i int) error {
 	for {
 		began := time.Now()
@@ -204,7 +206,8 @@ func (d *diskless) publish() {
 	d.ledger.route(serving)
 }
 
-// await returns at the first look at which done is true. The looks get rarer, because each costs CPU time.
+// await returns at the first look at which done is true. The looks get rarer, because each costs
+// CPU time.
 func (d *diskless) await(what string, done func() bool) error {
 	for began := time.Now(); !d.r.failed(); pause(context.Background(), d.within(100*time.Millisecond+time.Since(began)/100)) {
 		if done() {
@@ -222,7 +225,8 @@ func (d *diskless) await(what string, done func() bool) error {
 	return errors.New("the run ends at its first failure")
 }
 
-// awaitHealth returns at a moment at which every running member is healthy. The owner allows deletes if a verdict asks for that.
+// awaitHealth returns at a moment at which every running member is healthy. The owner allows
+// deletes if a verdict asks for that.
 func (d *diskless) awaitHealth() error {
 	return d.await("a healthy moment", func() bool {
 		for _, i := range d.c.Up() {

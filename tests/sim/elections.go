@@ -33,7 +33,8 @@ func (r *run) won(id string, term uint64) {
 }
 
 // watchElections reports the elections that member i wins to the judge and to the nemesis. A member
-// that has crashed keeps running on its old disk for a moment, and what it does there never happened.
+// that has crashed keeps running on its old disk for a moment, and what it does there never
+// happened.
 func (n *nemesis) watchElections(i int, cfg *replkv.Config) {
 	life := new(life)
 	id := cfg.ID

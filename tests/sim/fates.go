@@ -15,13 +15,16 @@ import (
 // This file has what happens in a life of a diskless cluster, and how the life ends.
 
 const (
-	// verdictGrace is by how much the archive of a healthy cluster may lag beyond MaxLoss while its bucket fails.
+	// verdictGrace is by how much the archive of a healthy cluster may lag beyond MaxLoss while its
+	// bucket fails.
 	verdictGrace = 25 * time.Second
-	// standInTime is enough for a member to notice that it has no leader, and to upload what it has applied or begin a base.
+	// standInTime is enough for a member to notice that it has no leader, and to upload what it has
+	// applied or begin a base.
 	standInTime = 25 * time.Second
 )
 
-// live lets the clients write, and disturbs the cluster. A third of the lives end at their first healthy moment.
+// live lets the clients write, and disturbs the cluster. A third of the lives end at their first
+// healthy moment.
 func (d *diskless) live() error {
 	d.provider.refuseDeletes(d.rng.IntN(5) == 0)
 	if d.rng.IntN(3) == 0 {
@@ -56,7 +59,8 @@ func (d *diskless) outage() error {
 	return nil
 }
 
-// leader waits until the cluster can afford to lose a member, and returns the one that leads. The archive may be behind.
+// leader waits until the cluster can afford to lose a member, and returns the one that leads. The
+// archive may be behind.
 func (d *diskless) leader() (leader int, err error) {
 	err = d.await("a leader with all its voters", func() bool {
 		up, ready := d.c.Up(), 0
@@ -131,7 +135,8 @@ func isReady(db *replkv.DB) bool {
 	return w.Code == http.StatusOK
 }
 
-// shutDown calls Shutdown on members in a random order, up to apart after each other. It returns their errors.
+// shutDown calls Shutdown on members in a random order, up to apart after each other. It returns
+// their errors.
 func (d *diskless) shutDown(members []int, apart time.Duration) (err error) {
 	results := make(chan error, len(members))
 	for _, n := range d.rng.Perm(len(members)) {
@@ -206,7 +211,8 @@ func (d *diskless) terminateAll() bool {
 	return true
 }
 
-// loseMajorityFirst kills a majority of the voters, and the other members later. Replacements may start in between.
+// loseMajorityFirst kills a majority of the voters, and the other members later. Replacements may
+// start in between.
 func (d *diskless) loseMajorityFirst() error {
 	d.r.count(countMajoritiesFirst)
 	rest := d.c.Up()
@@ -241,7 +247,8 @@ func (d *diskless) loseMajorityFirst() error {
 	return nil
 }
 
-// bury takes the addresses of lost members out of the name, except for fewer than a majority of the voters.
+// bury takes the addresses of lost members out of the name, except for fewer than a majority of the
+// voters.
 func (d *diskless) bury(members []int) {
 	if d.alone() {
 		return

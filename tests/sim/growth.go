@@ -10,7 +10,8 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// This file begins clusters with one member. Their logs then start with a configuration that has a sole voter.
+// This file begins clusters with one member. Their logs then start with a configuration that has a
+// sole voter.
 
 // earlyEntries is more than one append carries if the log keeps few bytes.
 const earlyEntries = 40
@@ -62,7 +63,8 @@ func (o *operator) grow() error {
 	return o.heal()
 }
 
-// interruptReplay empties the disk of the first replica, and cuts it off once it has some of the log again.
+// interruptReplay empties the disk of the first replica, and cuts it off once it has some of the
+// log again.
 func (o *operator) interruptReplay() string {
 	m := o.c.At(0)
 	if m.Out || o.faults > 0 || o.unsettled(false) != "" {

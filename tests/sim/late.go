@@ -14,9 +14,9 @@ const (
 	lastingPeak  = 24 // in election timeouts
 )
 
-// lateness is the fault "every member is late": the application keeps all processors busy. A goroutine
-// never waits for a processor in virtual time, so the network and the disks add those waits instead.
-// Its peaks have their own schedule, and so overlap with the faults of any profile.
+// lateness is the fault "every member is late": the application keeps all processors busy. A
+// goroutine never waits for a processor in virtual time, so the network and the disks add those
+// waits instead. Its peaks have their own schedule, and so overlap with the faults of any profile.
 type lateness struct {
 	n       *nemesis
 	rng     *rand.Rand
@@ -83,8 +83,8 @@ func (l *lateness) end() {
 	l.setLatency(0)
 }
 
-// checkAlone gives a healthy cluster a lasting peak without any other fault. Every member must keep applying writes,
-// and neither the peak nor its end may cause an election.
+// checkAlone gives a healthy cluster a lasting peak without any other fault. Every member must keep
+// applying writes, and neither the peak nor its end may cause an election.
 func (l *lateness) checkAlone() {
 	n, election := l.n, l.n.r.plan.election
 	time.Sleep(calm * election)

@@ -11,7 +11,8 @@ import (
 	"github.com/replkv/replkv"
 )
 
-// ledger has the clients of a diskless cluster, and judges what each restore has kept of their writes.
+// ledger has the clients of a diskless cluster, and judges what each restore has kept of their
+// writes.
 type ledger struct {
 	r       *run
 	clients sync.WaitGroup
@@ -65,7 +66,8 @@ func (l *ledger) stopClients() {
 	l.clients.Wait()
 }
 
-// next returns the member for a client's next write, or nil, and the pause after it. Writes come in bursts.
+// next returns the member for a client's next write, or nil, and the pause after it. Writes come in
+// bursts.
 func (l *ledger) next() (db *replkv.DB, rest time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -110,7 +112,8 @@ func (l *ledger) promise(why string, covers func(*entry) bool) {
 	}
 }
 
-// audit judges the data at the beginning of a life, while no client runs. It returns false if db cannot be read yet.
+// audit judges the data at the beginning of a life, while no client runs. It returns false if db
+// cannot be read yet.
 func (l *ledger) audit(db *replkv.DB) bool {
 	revision, err := db.Revision(context.Background())
 	if err != nil {
@@ -133,7 +136,8 @@ func (l *ledger) audit(db *replkv.DB) bool {
 	return true
 }
 
-// compare demands that items are a beginning of the history, and have all promised writes. They must then survive all later lives.
+// compare demands that items are a beginning of the history, and have all promised writes. They
+// must then survive all later lives.
 func (l *ledger) compare(items map[string]replkv.Item) {
 	var newest replkv.Revision
 	for _, item := range items {

@@ -10,8 +10,8 @@ import (
 	"github.com/replkv/replkv"
 )
 
-// This file judges both bounds of a lease, while the leader changes more often than every half TTL. During the other
-// faults, only the lower bound says much.
+// This file judges both bounds of a lease, while the leader changes more often than every half TTL.
+// During the other faults, only the lower bound says much.
 
 // lifetime is when a key with a lease may end.
 type lifetime struct {
@@ -20,9 +20,11 @@ type lifetime struct {
 }
 
 const (
-	// crashAdds is the most that an unplanned change of leader may add to a lease, apart from the time without a leader.
+	// crashAdds is the most that an unplanned change of leader may add to a lease, apart from the
+	// time without a leader.
 	crashAdds = time.Minute
-	// lookEvery is how often the keys are read, and revokeWithin how long the end of a lease may take to commit.
+	// lookEvery is how often the keys are read, and revokeWithin how long the end of a lease may
+	// take to commit.
 	lookEvery, revokeWithin = 500 * time.Millisecond, time.Second
 )
 
@@ -37,7 +39,8 @@ func (l *lifetime) judge(there bool, asked, answered time.Time) error {
 	return nil
 }
 
-// outlast creates leases in a cluster that has recovered, and replaces its leader until they have ended.
+// outlast creates leases in a cluster that has recovered, and replaces its leader until they have
+// ended.
 func (n *nemesis) outlast(ctx context.Context) error {
 	rng := n.r.cfg.random(streamLifetimes)
 	ttl, crashes := time.Duration(5+rng.IntN(30))*time.Second, 0
@@ -69,7 +72,8 @@ func (n *nemesis) outlast(ctx context.Context) error {
 	return err
 }
 
-// leaseKeys writes a key with a TTL, one with a granted lease, and one of each kind whose lease it keeps alive once.
+// leaseKeys writes a key with a TTL, one with a granted lease, and one of each kind whose lease it
+// keeps alive once.
 func (n *nemesis) leaseKeys(ctx context.Context, rng *rand.Rand, ttl time.Duration) (all []lifetime, err error) {
 	db := n.c.DB(pick(rng, n.c.Up()...))
 	timed := func(key string, call func() error) {
@@ -126,7 +130,8 @@ func (n *nemesis) lookAt(ctx context.Context, open []lifetime) (left []lifetime,
 	return left, nil
 }
 
-// replaceLeader returns once the cluster is ready again, and reports whether the leader has handed over.
+// replaceLeader returns once the cluster is ready again, and reports whether the leader has handed
+// over.
 func (n *nemesis) replaceLeader(ctx context.Context, rng *rand.Rand, crash bool) (planned bool, err error) {
 	i, ok := n.leader()
 	switch {

@@ -8,7 +8,8 @@ import (
 	"github.com/replkv/replkv/internal/bridge/hook"
 )
 
-// lineages judges the replicas of an operator: a lineage has one history, and a disk with data keeps it.
+// lineages judges the replicas of an operator: a lineage has one history, and a disk with data
+// keeps it.
 type lineages struct {
 	r    *run
 	stop func()

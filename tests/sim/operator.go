@@ -19,8 +19,8 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// ProfileReplicas replaces the nemesis with an operator, who treats members with Config.Voters as an orchestrator
-// treats replicas. Nobody changes the members by hand.
+// ProfileReplicas replaces the nemesis with an operator, who treats members with Config.Voters as
+// an orchestrator treats replicas. Nobody changes the members by hand.
 const ProfileReplicas = "replicas"
 
 // operator starts, stops and replaces replicas. Its deeds are in deeds.go.
@@ -323,7 +323,8 @@ func (o *operator) heal() error {
 	return nil
 }
 
-// unsettled returns why the cluster cannot afford to lose a replica, or "". If tidy is set, all members must be running.
+// unsettled returns why the cluster cannot afford to lose a replica, or "". If tidy is set, all
+// members must be running.
 func (o *operator) unsettled(tidy bool) string {
 	var first replkv.Status
 	voters := 0
@@ -355,7 +356,8 @@ func (o *operator) unsettled(tidy bool) string {
 	return ""
 }
 
-// publish tells the clients which replicas to call. One with a foreign disk would answer local reads from its own history.
+// publish tells the clients which replicas to call. One with a foreign disk would answer local
+// reads from its own history.
 func (o *operator) publish() {
 	serving := slices.DeleteFunc(o.c.Up(), o.lineage.isForeign)
 	o.mu.Lock()
@@ -368,7 +370,8 @@ func (o *operator) publish() {
 // mostReplicas is the largest number of replicas that run at once.
 const mostReplicas = 8
 
-// Len implements workload.Cluster. Each of its members stands for one of the replicas that run at the moment.
+// Len implements workload.Cluster. Each of its members stands for one of the replicas that run at
+// the moment.
 func (o *operator) Len() int { return mostReplicas }
 
 // Member implements workload.Cluster.

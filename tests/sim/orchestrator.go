@@ -16,7 +16,8 @@ import (
 	"github.com/replkv/replkv/tests/sim/kube"
 )
 
-// ProfileOrchestrator replaces the nemesis with a model of Kubernetes, which runs a manifest of examples/recipes.
+// ProfileOrchestrator replaces the nemesis with a model of Kubernetes, which runs a manifest of
+// examples/recipes.
 const ProfileOrchestrator = "orchestrator"
 
 const (
@@ -25,8 +26,8 @@ const (
 	stepLimit = 5 * time.Minute        // only a failing run reaches it
 )
 
-// orchestrator connects the controllers of package kube to a cluster. Its pods are in pods.go, what their owner does
-// is in steps.go, and the judge is in contract.go.
+// orchestrator connects the controllers of package kube to a cluster. Its pods are in pods.go, what
+// their owner does is in steps.go, and the judge is in contract.go.
 type orchestrator struct {
 	r      *run
 	c      *cluster.Cluster
@@ -133,7 +134,8 @@ func (o *orchestrator) configure(i int, cfg *replkv.Config) {
 	o.r.observe(cfg)
 }
 
-// routine takes ordinary steps under load, one after another. They must keep the quorum and every write.
+// routine takes ordinary steps under load, one after another. They must keep the quorum and every
+// write.
 func (o *orchestrator) routine() (err error) {
 	r, whole := o.r, context.Background()
 	r.load = r.newLoad(&o.service)
@@ -241,7 +243,8 @@ func (o *orchestrator) act() {
 	o.route(o.pods)
 }
 
-// refreshName makes the name stand for each pod that has an address, even if it is terminating or its node is dead.
+// refreshName makes the name stand for each pod that has an address, even if it is terminating or
+// its node is dead.
 func (o *orchestrator) refreshName() {
 	if time.Since(o.refreshed) < o.cacheFor {
 		return
@@ -299,5 +302,6 @@ func (o *orchestrator) steady() bool {
 	return !slices.ContainsFunc(o.pods, func(p *pod) bool { return !p.dead() && (p.container == nil || p.terminating()) })
 }
 
-// recovered is for the judge only. No step may depend on it, because Kubernetes cannot see who votes.
+// recovered is for the judge only. No step may depend on it, because Kubernetes cannot see who
+// votes.
 func (o *orchestrator) recovered() bool { return o.complete() && o.steady() && o.judge.fullStrength() }

@@ -10,8 +10,8 @@ import (
 	"github.com/replkv/replkv/tests/sim/kube"
 )
 
-// TestNewVolumesAfterZero checks the limit in kubernetes.yaml, and that the judge notices a second history. The pods
-// with data get no address, so the name stands only for the new ones.
+// TestNewVolumesAfterZero checks the limit in kubernetes.yaml, and that the judge notices a second
+// history. The pods with data get no address, so the name stands only for the new ones.
 func TestNewVolumesAfterZero(t *testing.T) {
 	if sweep.Race {
 		t.Skip("see TestSim")

@@ -17,11 +17,13 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// This file tries to fool a healthy cluster about its archive: objects are lost, a fault lasts, and a second cluster writes.
+// This file tries to fool a healthy cluster about its archive: objects are lost, a fault lasts, and
+// a second cluster writes.
 
 const (
-	// restoreBound is how long after a write, and after the latest harm to the archive, a healthy verdict means that the write can
-	// be restored. It is MaxLoss, 15 s until a listing shows the harm, 25 s of grace, and time for the calls.
+	// restoreBound is how long after a write, and after the latest harm to the archive, a healthy
+	// verdict means that the write can be restored. It is MaxLoss, 15 s until a listing shows the
+	// harm, 25 s of grace, and time for the calls.
 	restoreBound = 45 * time.Second
 	ordealStep   = 5 * time.Second
 	ordealKey    = "ordeal"
@@ -79,8 +81,8 @@ func (w *writer) check(got cluster.Restored) error {
 	return nil
 }
 
-// ordeal checks two rules. A restore gives the data of the branch that was asked for, or an error. While the verdict is
-// healthy, a restore has every write that is older than restoreBound.
+// ordeal checks two rules. A restore gives the data of the branch that was asked for, or an error.
+// While the verdict is healthy, a restore has every write that is older than restoreBound.
 func (r *run) ordeal(ctx context.Context) (err error) {
 	if !r.archived() {
 		return nil
@@ -130,7 +132,8 @@ func (r *run) ordeal(ctx context.Context) (err error) {
 	return r.endOrdeal(ctx, writers)
 }
 
-// startRival starts a cluster in a network of its own, from copies of all disks or from the archive.
+// startRival starts a cluster in a network of its own, from copies of all disks or from the
+// archive.
 func (r *run) startRival(rival *writer) error {
 	r.log.add("nemesis", "starts %s", rival.name)
 	r.count(countArchiveRivals)
@@ -202,7 +205,8 @@ func (r *run) checkBranches(ctx context.Context, writers []*writer) error {
 		if errors.Is(err, archive.ErrNoPoint) || errors.Is(err, archive.ErrFork) {
 			continue
 		}
-		// Until one of two copies has noticed the other, the timeline may have the data of either, but no mixture.
+		// Until one of two copies has noticed the other, the timeline may have the data of either,
+		// but no mixture.
 		if err == nil && !slices.ContainsFunc(owners[name], func(w *writer) bool { return w.check(got) == nil }) {
 			err = owners[name][0].check(got)
 		}
@@ -213,7 +217,8 @@ func (r *run) checkBranches(ctx context.Context, writers []*writer) error {
 	return nil
 }
 
-// checkHealthyArchive returns an error if w is healthy, but a restore that names no timeline lacks a revision.
+// checkHealthyArchive returns an error if w is healthy, but a restore that names no timeline lacks
+// a revision.
 func (r *run) checkHealthyArchive(ctx context.Context, w *writer, rev replkv.Revision) error {
 	db, err := w.leader()
 	if err != nil {

@@ -12,7 +12,8 @@ import (
 	"github.com/replkv/replkv/tests/sim/kube"
 )
 
-// pod is a pod on its own node. The pods of a StatefulSet that have the same ordinal share a member, and so its disk.
+// pod is a pod on its own node. The pods of a StatefulSet that have the same ordinal share a
+// member, and so its disk.
 type pod struct {
 	number   int // of the member
 	member   *cluster.Member
@@ -107,7 +108,8 @@ func (o *orchestrator) assignAddress(p *pod) {
 	}
 }
 
-// tend does what is due for a pod: the work of its kubelet, or of the controllers that notice a dead node.
+// tend does what is due for a pod: the work of its kubelet, or of the controllers that notice a
+// dead node.
 func (o *orchestrator) tend(p *pod) {
 	now, c := time.Now(), p.container
 	switch {
@@ -136,8 +138,9 @@ func (o *orchestrator) tend(p *pod) {
 		o.assignAddress(p)
 		p.due = now.Add(o.within(o.startsIn))
 	case p.revision == o.broken && (o.set.Stateful || p.revision == 0):
-		// Its image cannot be pulled. Only a Deployment's later rollouts get an image that crashes, because only
-		// minReadySeconds keeps a pod that was ready for a moment from replacing the next one.
+		// Its image cannot be pulled. Only a Deployment's later rollouts get an image that crashes,
+		// because only minReadySeconds keeps a pod that was ready for a moment from replacing the
+		// next one.
 	default:
 		o.start(p)
 	}
@@ -169,7 +172,8 @@ func (o *orchestrator) remove(p *pod) {
 	o.pods = slices.DeleteFunc(o.pods, func(q *pod) bool { return q == p })
 }
 
-// killNode cuts the power of a pod's node, so that no connection is reset. The node is deleted after d.
+// killNode cuts the power of a pod's node, so that no connection is reset. The node is deleted
+// after d.
 func (o *orchestrator) killNode(p *pod, d time.Duration) {
 	o.note("the node of %s dies", p.member.ID)
 	p.lastSeen = p.view()

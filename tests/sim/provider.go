@@ -100,7 +100,8 @@ func (p *provider) lossesSinceBase() int {
 	return p.losses
 }
 
-// baseTime returns how long the upload of a base takes. Most first bases are quicker, because a run can only wait for those.
+// baseTime returns how long the upload of a base takes. Most first bases are quicker, because a run
+// can only wait for those.
 func (p *provider) baseTime() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -11,7 +11,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// resets ends the calls of remote clients as a proxy does: streams after a while, and now and then a call that has been executed.
+// resets ends the calls of remote clients as a proxy does: streams after a while, and now and then
+// a call that has been executed.
 type resets struct {
 	r   *run
 	mu  sync.Mutex // protects the field below

@@ -11,9 +11,9 @@ import (
 	"github.com/replkv/replkv"
 )
 
-// rollout upgrades a cluster of format 1, 3 or 4 while the nemesis causes its faults. An old member is one
-// that appears as a release of that format (see hook.Edges). The rollout restarts members with the
-// new release, rolls some back, and tries to raise the format, also too early.
+// rollout upgrades a cluster of format 1, 3 or 4 while the nemesis causes its faults. An old member
+// is one that appears as a release of that format (see hook.Edges). The rollout restarts members
+// with the new release, rolls some back, and tries to raise the format, also too early.
 type rollout struct {
 	n   *nemesis
 	rng *rand.Rand

@@ -21,9 +21,9 @@ const rotKeys = 8
 
 func rotKey(k int) string { return fmt.Sprint("rot/", k) }
 
-// rot damages one or two running voters silently, in half of the runs. One scrub must find the damage unless it
-// is harmless, and the member must repair itself, even if it crashes meanwhile. No member may return
-// wrong data, except a changed value before the scrub.
+// rot damages one or two running voters silently, in half of the runs. One scrub must find the
+// damage unless it is harmless, and the member must repair itself, even if it crashes meanwhile. No
+// member may return wrong data, except a changed value before the scrub.
 func (n *nemesis) rot() error {
 	n.rng = n.r.cfg.random(streamRot)
 	voters := n.lineUp()
@@ -72,8 +72,9 @@ func (n *nemesis) rotOne(ctx context.Context, i int, planted bool) error {
 	return n.repaired(ctx, i)
 }
 
-// rotTwo damages two voters at once, in half of the cases while a third is down. Once all are up, they must all
-// become well and right. A value changes only among five voters, because two faults among three can leave no majority.
+// rotTwo damages two voters at once, in half of the cases while a third is down. Once all are up,
+// they must all become well and right. A value changes only among five voters, because two faults
+// among three can leave no majority.
 func (n *nemesis) rotTwo(ctx context.Context, voters []int) error {
 	n.r.count(countRotTwo)
 	victims := voters[:2]
@@ -121,9 +122,10 @@ func (n *nemesis) rotTwo(ctx context.Context, voters []int) error {
 	return nil
 }
 
-// awaitAgreement waits until each member has compared its data with that of all others. Until then, a changed value may
-// cause a dispute, in which its member keeps serving: after a fault, a voter may not be connected yet, or may be a copy
-// of another, and then it cannot help to outvote (docs/internals/integrity.md#who-is-right).
+// awaitAgreement waits until each member has compared its data with that of all others. Until then,
+// a changed value may cause a dispute, in which its member keeps serving: after a fault, a voter
+// may not be connected yet, or may be a copy of another, and then it cannot help to outvote
+// (docs/internals/integrity.md#who-is-right).
 func (n *nemesis) awaitAgreement(ctx context.Context) error {
 	for _, i := range n.c.Up() {
 		db := n.c.DB(i)
@@ -146,8 +148,8 @@ func ailing(s *replkv.Status) bool {
 	return s.Scrub.Damage != nil || s.Repair.Refusal != nil || s.Repair.Running
 }
 
-// damage either changes a value on member i and keeps the checksums valid, or flips some bits in its
-// tables and value files.
+// damage either changes a value on member i and keeps the checksums valid, or flips some bits in
+// its tables and value files.
 func (n *nemesis) damage(ctx context.Context, i int, planted bool) error {
 	db, fs := n.c.DB(i), n.c.Members[i].FS
 	for k := range rotKeys {

@@ -8,7 +8,8 @@ import (
 	"github.com/replkv/replkv/internal/testkit/cluster"
 )
 
-// service implements workload.Cluster. Like a Service of Kubernetes, it sends the clients to the pods that are ready.
+// service implements workload.Cluster. Like a Service of Kubernetes, it sends the clients to the
+// pods that are ready.
 type service struct {
 	c *cluster.Cluster
 

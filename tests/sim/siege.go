@@ -14,13 +14,13 @@ const (
 	normalWrite  = 2
 	resumeWithin = 15
 	admitWithin  = 6
-	// calm is how long followers take to forget that they have replaced leaders. Until then, they are
-	// more patient with the next one.
+	// calm is how long followers take to forget that they have replaced leaders. Until then, they
+	// are more patient with the next one.
 	calm = 12
 )
 
-// besiege gives a cluster that has recovered one ailment that lasts, and checks the rules of package
-// liveness. Either a minority of the voters is sick, or a majority, which is then cured.
+// besiege gives a cluster that has recovered one ailment that lasts, and checks the rules of
+// package liveness. Either a minority of the voters is sick, or a majority, which is then cured.
 func (n *nemesis) besiege() {
 	n.rng = n.r.cfg.random(streamSiege)
 	a, outage := pick(n.rng, ailments...), n.rng.IntN(3) == 0

@@ -12,7 +12,8 @@ import (
 	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
-// onFive runs a siege on a healthy cluster of five voters, whose other parameters the seed determines.
+// onFive runs a siege on a healthy cluster of five voters, whose other parameters the seed
+// determines.
 func onFive(t *testing.T, seed uint64, siege func(t *testing.T, n *nemesis)) {
 	t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 		cfg := Config{Seed: seed, Out: t.TempDir()}
@@ -49,8 +50,8 @@ func loseLarge(n *nemesis, i int, out bool) (cure func()) {
 	return func() { limit(0) }
 }
 
-// TestSickFollowerIsNotElected lets the leader and a follower lose large packets. If that follower were elected,
-// it would have to be replaced as well, and writes would pause for too long.
+// TestSickFollowerIsNotElected lets the leader and a follower lose large packets. If that follower
+// were elected, it would have to be replaced as well, and writes would pause for too long.
 func TestSickFollowerIsNotElected(t *testing.T) {
 	sweep.Heavy(t)
 	for seed := range sweep.Size[uint64](12, 60) {
@@ -67,8 +68,9 @@ func TestSickFollowerIsNotElected(t *testing.T) {
 	}
 }
 
-// TestNonvoterAdmitsOutage cuts the leader and a nonvoter off from the others. The leader steps down, but still answers
-// the nonvoter, which does not notice for up to three election timeouts. It must not report that it is healthy.
+// TestNonvoterAdmitsOutage cuts the leader and a nonvoter off from the others. The leader steps
+// down, but still answers the nonvoter, which does not notice for up to three election timeouts. It
+// must not report that it is healthy.
 func TestNonvoterAdmitsOutage(t *testing.T) {
 	sweep.Heavy(t)
 	for seed := range sweep.Size[uint64](12, 60) {

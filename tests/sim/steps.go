@@ -7,7 +7,8 @@ import (
 	"github.com/replkv/replkv/tests/sim/kube"
 )
 
-// A step is something that the owner of an application does, or that happens to it. It is counted under its name.
+// A step is something that the owner of an application does, or that happens to it. It is counted
+// under its name.
 type step struct {
 	name string
 	do   func(o *orchestrator) error
@@ -57,8 +58,9 @@ func (o *orchestrator) running() []*pod {
 	return pods
 }
 
-// awaitHandOver separates a step from the last one. A rollout is complete as soon as its last old pod is deleted, but that
-// pod's vote has yet to move. Without Shutdown, that takes until the pod has left the name, or ReplaceAfter.
+// awaitHandOver separates a step from the last one. A rollout is complete as soon as its last old
+// pod is deleted, but that pod's vote has yet to move. Without Shutdown, that takes until the pod
+// has left the name, or ReplaceAfter.
 func (o *orchestrator) awaitHandOver() error {
 	err := o.await("the end of terminating pods", o.steady)
 	if o.onSignal != shutsDown {
@@ -67,7 +69,8 @@ func (o *orchestrator) awaitHandOver() error {
 	return err
 }
 
-// deploy is the first deploy. If it has a wrong image, the owner corrects that as the manifests say.
+// deploy is the first deploy. If it has a wrong image, the owner corrects that as the manifests
+// say.
 func (o *orchestrator) deploy() error {
 	if o.scale(o.set.Replicas); o.script.IntN(8) == 0 {
 		o.r.count(countWrongDeploys)
@@ -92,10 +95,12 @@ func (o *orchestrator) rollOut() error {
 	return o.await("the rollout", o.complete)
 }
 
-// drain replaces all nodes, as an upgrade of Kubernetes does. Only the disruption budget holds it back.
+// drain replaces all nodes, as an upgrade of Kubernetes does. Only the disruption budget holds it
+// back.
 //
-// A Deployment whose program ignores SIGTERM gets one drain at a time. Its evicted pods keep voting while their successors
-// become ready, and are then killed within seconds of each other. The store sees no sign of that.
+// A Deployment whose program ignores SIGTERM gets one drain at a time. Its evicted pods keep voting
+// while their successors become ready, and are then killed within seconds of each other. The store
+// sees no sign of that.
 func (o *orchestrator) drain() error {
 	atOnce := len(o.pods)
 	if o.onSignal == ignores && !o.set.Stateful {
@@ -113,7 +118,8 @@ func (o *orchestrator) drain() error {
 	return nil
 }
 
-// loseNode lets a node die. If it is deleted late, a Deployment's next steps happen while its address is in the name.
+// loseNode lets a node die. If it is deleted late, a Deployment's next steps happen while its
+// address is in the name.
 func (o *orchestrator) loseNode() error {
 	if err := o.awaitHandOver(); err != nil {
 		return err
@@ -167,7 +173,8 @@ func (o *orchestrator) scaleTo20() (err error) {
 	return err
 }
 
-// scaleToZero comes back with too few new volumes for a cluster of their own, as kubernetes.yaml demands.
+// scaleToZero comes back with too few new volumes for a cluster of their own, as kubernetes.yaml
+// demands.
 func (o *orchestrator) scaleToZero() error {
 	before := o.spec.Replicas
 	o.scale(0)
@@ -197,8 +204,8 @@ func (o *orchestrator) drainDuringRollout() error {
 	return nil
 }
 
-// repair does what the manual advises after the loss of the quorum. It brings back all volumes. Without volumes, it
-// deletes the survivors, so that their successors restore the archive.
+// repair does what the manual advises after the loss of the quorum. It brings back all volumes.
+// Without volumes, it deletes the survivors, so that their successors restore the archive.
 func (o *orchestrator) repair() {
 	o.note("follows the manual, because the quorum is lost")
 	if o.draining = nil; o.set.Stateful {

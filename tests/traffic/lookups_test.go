@@ -11,7 +11,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// slowestRead is how long a read may take beside any operation. At rest, it takes up to two round trips.
+// slowestRead is how long a read may take beside any operation. At rest, it takes up to two round
+// trips.
 const slowestRead = slowdown * 2 * roundTrip
 
 // timed runs a read, and returns an error if it was slow.
@@ -24,8 +25,8 @@ func timed(name string, limit time.Duration, read func() error) error {
 	return err
 }
 
-// lookUpAfterDeploy adds an index in a rolling deploy. No lookup may fail or stall, and the index must become ready
-// without another Build.
+// lookUpAfterDeploy adds an index in a rolling deploy. No lookup may fail or stall, and the index
+// must become ready without another Build.
 func lookUpAfterDeploy(t *testing.T, set settings) {
 	next := []index{byWrite}
 	deploy := story{indexed: true, declared: [2][]index{nil, next}}
@@ -61,7 +62,8 @@ func lookUpAfterDeploy(t *testing.T, set settings) {
 	s.checkIndex(byWrite)
 }
 
-// lookUp looks up the value of the records that no call has written. The caller's deadline is limit.
+// lookUp looks up the value of the records that no call has written. The caller's deadline is
+// limit.
 func (s *scene) lookUp(limit time.Duration) {
 	ctx, cancel := context.WithTimeout(s.Context(), limit)
 	defer cancel()

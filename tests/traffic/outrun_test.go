@@ -13,8 +13,8 @@ import (
 	"github.com/replkv/replkv/replkvtest"
 )
 
-// outrun is a store that gets a job and a last key before each scan. At a fixed rate, a walk that only reads may end by
-// luck, between two writes.
+// outrun is a store that gets a job and a last key before each scan. At a fixed rate, a walk that
+// only reads may end by luck, between two writes.
 type outrun struct {
 	kv.Store
 	t     *testing.T

@@ -180,7 +180,8 @@ func verify(ctx context.Context, table kv.IndexedTable[order]) error {
 	return err
 }
 
-// slow gives a single store's calls some virtual time. Otherwise no traffic would arrive during an operation.
+// slow gives a single store's calls some virtual time. Otherwise no traffic would arrive during an
+// operation.
 type slow struct{ kv.Store }
 
 func (s slow) Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) iter.Seq2[kv.Item, error] {

@@ -13,8 +13,9 @@ import (
 	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
-// Beside traffic, an operation may take slowdown times as long as at rest. The allowance is for the steps that
-// it does not take at rest, such as catching up with marks, and for the order in which goroutines happen to run.
+// Beside traffic, an operation may take slowdown times as long as at rest. The allowance is for the
+// steps that it does not take at rest, such as catching up with marks, and for the order in which
+// goroutines happen to run.
 const (
 	slowdown  = 6
 	allowance = 100 * roundTrip

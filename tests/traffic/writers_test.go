@@ -49,7 +49,8 @@ func (s *scene) issueTokens() {
 	}
 }
 
-// rotators exchange a valid token for a new one, which may be at either end of the table or in the middle.
+// rotators exchange a valid token for a new one, which may be at either end of the table or in the
+// middle.
 func rotators(s *scene) stream {
 	return stream{200, func() func() error {
 		family := s.calls % families

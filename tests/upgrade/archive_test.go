@@ -11,7 +11,8 @@ import (
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 
-// TestDowntimeWithAnArchiveOfV060 passes one archive between single stores without a disk, from v0.6.0 to this release and back.
+// TestDowntimeWithAnArchiveOfV060 passes one archive between single stores without a disk, from
+// v0.6.0 to this release and back.
 func TestDowntimeWithAnArchiveOfV060(t *testing.T) {
 	const ttl = 20 * time.Second
 	op := newOperator(t, v060)

@@ -47,7 +47,8 @@ func (s *site) audit() {
 	}
 }
 
-// checkIndex compares lookups with a scan. Find skips a row that has outlived its record, but Count does not.
+// checkIndex compares lookups with a scan. Find skips a row that has outlived its record, but Count
+// does not.
 func (s *site) checkIndex(table kv.IndexedTable[int], rev kv.Revision) error {
 	ctx := s.t.Context()
 	keys := func(entries iter.Seq2[kv.Entry[int], error]) (keys []string) {
@@ -67,7 +68,8 @@ func (s *site) checkIndex(table kv.IndexedTable[int], rev kv.Revision) error {
 	return err
 }
 
-// finalAudit waits until all short TTLs are over, and checks what is left. The traffic must have ended.
+// finalAudit waits until all short TTLs are over, and checks what is left. The traffic must have
+// ended.
 func (s *site) finalAudit() {
 	s.t.Helper()
 	l, _ := s.ledger()
@@ -85,7 +87,8 @@ func (s *site) finalAudit() {
 	s.t.Logf("%s: %d calls have left %d keys", s.name, len(l.acks), len(left))
 }
 
-// wantExpiryAcross fails if the audits have seen no session or no record that was written before a step and expired after it.
+// wantExpiryAcross fails if the audits have seen no session or no record that was written before a
+// step and expired after it.
 func (s *site) wantExpiryAcross(step string, before, after kv.Revision) {
 	s.t.Helper()
 	l, _ := s.ledger()

@@ -56,8 +56,8 @@ var (
 // lease is 524295, which looks like an ID that Grant has drawn.
 const lease = verbs.DrawnBit + 7
 
-// methods has a request for each method, and the callers who may send it. KEY and RANGE are below the prefix, and the lease has
-// a key there. No request succeeds in changing the members.
+// methods has a request for each method, and the callers who may send it. KEY and RANGE are below
+// the prefix, and the lease has a key there. No request succeeds in changing the members.
 var methods = map[protoreflect.FullName]struct {
 	request string
 	allowed []string
@@ -152,7 +152,8 @@ func sure[T any](v T, err error) T {
 	return v
 }
 
-// callers returns the TLS of each kind of caller. None of them verifies the server, so that each presents its certificate.
+// callers returns the TLS of each kind of caller. None of them verifies the server, so that each
+// presents its certificate.
 func callers(text string) map[string]*tls.Config {
 	issue := func(text string, lifetime time.Duration, r secret.Rights) *tls.Config {
 		r.Name, r.Expires = "b", time.Now().Add(lifetime)
@@ -175,7 +176,8 @@ func callers(text string) map[string]*tls.Config {
 	return out
 }
 
-// allMethods returns the methods of all services that are linked into a program with replkv, apart from gRPC's own.
+// allMethods returns the methods of all services that are linked into a program with replkv, apart
+// from gRPC's own.
 func allMethods() (out []protoreflect.MethodDescriptor) {
 	for file := range protoregistry.GlobalFiles.RangeFiles {
 		for i := range file.Services().Len() {
@@ -189,7 +191,8 @@ func allMethods() (out []protoreflect.MethodDescriptor) {
 	return out
 }
 
-// tryEveryMethod calls a member with each kind of caller. One that does not know credentials must serve only the holder.
+// tryEveryMethod calls a member with each kind of caller. One that does not know credentials must
+// serve only the holder.
 func tryEveryMethod(t *testing.T, addr, text string, knowsCredentials bool) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()

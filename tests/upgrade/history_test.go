@@ -70,7 +70,8 @@ func (l *load) count() int {
 }
 
 // checkHistory returns an error unless all calls succeeded and are linearizable. The calls must
-// include all writes to the store. Each write has its own revision, so the revisions give the order.
+// include all writes to the store. Each write has its own revision, so the revisions give the
+// order.
 func checkHistory(calls []call) error {
 	writes := map[int64]call{}
 	for _, c := range calls {

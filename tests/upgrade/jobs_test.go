@@ -66,7 +66,8 @@ func shareQueue(t *testing.T, commit string) {
 	want(work(func() error { return queue.Postpone(0) }), "a#1")
 	want(old("finish"), "a#1")
 
-	// Each release respects the other one's period, and a job keeps its period in the hands of the earlier one.
+	// Each release respects the other one's period, and a job keeps its period in the hands of the
+	// earlier one.
 	want(old("every b"), "true")
 	every("b")
 	want(work(finish), "b#1")

@@ -57,7 +57,8 @@ func (e *expiring) check() {
 	e.left = info.Remaining
 }
 
-// expire shortens the TTL, and waits for the key's end. The history of the loads must have been checked.
+// expire shortens the TTL, and waits for the key's end. The history of the loads must have been
+// checked.
 func (e *expiring) expire() {
 	ctx := e.op.t.Context()
 	_, err := e.db.Set(ctx, e.item.Key, nil, kv.TTL(time.Second))

@@ -16,8 +16,9 @@ import (
 // longTTL is the only TTL of testdata/app that outlasts the test.
 const longTTL = time.Hour
 
-// ack is a line of a journal of testdata/app: a call that has succeeded, or has failed with an unexpected error.
-// A renewal has the revision of its session. A lock has its token, and the time in which it was held.
+// ack is a line of a journal of testdata/app: a call that has succeeded, or has failed with an
+// unexpected error. A renewal has the revision of its session. A lock has its token, and the time
+// in which it was held.
 type ack struct {
 	Run, Kind, Key, Value, Error string
 	Revision                     kv.Revision
@@ -27,7 +28,8 @@ type ack struct {
 
 func (a ack) isWrite() bool { return a.Kind != "lock" && a.Kind != "renewal" }
 
-// event is a change of a key. It happened before it was seen, so a late watch cannot make an expiry look early.
+// event is a change of a key. It happened before it was seen, so a late watch cannot make an expiry
+// look early.
 type event struct {
 	kv.Event
 	revision kv.Revision
@@ -121,7 +123,8 @@ func (l ledger) checkContents(got contents, rev kv.Revision) error {
 	return nil
 }
 
-// checkEnds fails if a key was deleted within its TTL, or without having one. The program itself deletes none of its keys.
+// checkEnds fails if a key was deleted within its TTL, or without having one. The program itself
+// deletes none of its keys.
 func (l ledger) checkEnds() error {
 	promises := l.promises()
 	c := contents{}
@@ -135,8 +138,8 @@ func (l ledger) checkEnds() error {
 	return nil
 }
 
-// checkSurvivors fails if a key or a lease is left that has a short TTL, or if another key has the wrong lease or has lost time.
-// The leases must have been listed before now.
+// checkSurvivors fails if a key or a lease is left that has a short TTL, or if another key has the
+// wrong lease or has lost time. The leases must have been listed before now.
 func (l ledger) checkSurvivors(c contents, leases []kv.LeaseInfo, now time.Time) error {
 	byID := map[kv.LeaseID]kv.LeaseInfo{}
 	for _, lease := range leases {
@@ -189,7 +192,8 @@ func (c contents) checkJobs() error {
 	return nil
 }
 
-// expiredAcross counts, by prefix, the keys that got their TTL up to one revision, and were deleted after another.
+// expiredAcross counts, by prefix, the keys that got their TTL up to one revision, and were deleted
+// after another.
 func (l ledger) expiredAcross(written, alive kv.Revision) map[string]int {
 	counts := map[string]int{}
 	c := contents{}
@@ -207,8 +211,9 @@ func (l ledger) expiredAcross(written, alive kv.Revision) map[string]int {
 // moment is a point to restore, which lies between two times.
 type moment struct{ from, to time.Time }
 
-// restored returns the ledger with which a cluster begins at start, if restoring m has given it the revision rev.
-// Leases keep their remaining time, so all times move forward. It fails if rev does not belong to m.
+// restored returns the ledger with which a cluster begins at start, if restoring m has given it the
+// revision rev. Leases keep their remaining time, so all times move forward. It fails if rev does
+// not belong to m.
 func (l ledger) restored(m moment, rev kv.Revision, start time.Time) (ledger, error) {
 	var kept ledger
 	pause := start.Sub(m.to)

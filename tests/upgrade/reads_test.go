@@ -14,7 +14,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// readWithCombinedOptions makes each read with AtLeast and a second option, which members before v0.7.0 refuse.
+// readWithCombinedOptions makes each read with AtLeast and a second option, which members before
+// v0.7.0 refuse.
 func (e *expiring) readWithCombinedOptions() {
 	t := e.op.t
 	ctx := t.Context()
@@ -42,8 +43,8 @@ func (e *expiring) readWithCombinedOptions() {
 	}
 }
 
-// TestFindThroughV060 reads through a member that ignores the read options of a GetMany. The answers
-// must stay right while records change, and Local must work without a quorum.
+// TestFindThroughV060 reads through a member that ignores the read options of a GetMany. The
+// answers must stay right while records change, and Local must work without a quorum.
 func TestFindThroughV060(t *testing.T) {
 	const records = 100
 	op := newOperator(t, v060)

@@ -99,7 +99,8 @@ func sourceOf(t *testing.T, commit string) string {
 }
 
 // checkOut returns a source tree of an earlier release, with the versions of raft and
-// go-metrics that this one uses. It also gets the indirect dependencies of this one, which are in the build cache.
+// go-metrics that this one uses. It also gets the indirect dependencies of this one, which are in
+// the build cache.
 func checkOut(t *testing.T, commit string) string {
 	dir := t.TempDir()
 	mustRun(t, "../..", "git", "archive", "-o", filepath.Join(dir, "source.tar"), commit)

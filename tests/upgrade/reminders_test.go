@@ -38,7 +38,8 @@ type reminders struct {
 	all []*reminder
 }
 
-// TestRemindersBesideV060 adds, moves, cancels and looks up jobs while workers of both releases run them.
+// TestRemindersBesideV060 adds, moves, cancels and looks up jobs while workers of both releases run
+// them.
 func TestRemindersBesideV060(t *testing.T) {
 	if os.Getenv("REPLKV_UPGRADE") == "" {
 		t.Skip("set REPLKV_UPGRADE=1 to run this test")
@@ -180,7 +181,8 @@ func (r *reminders) checkResults() {
 	}
 }
 
-// checkKeys lets the hints expire, by revoking their leases. Only the keys of the workers may be left.
+// checkKeys lets the hints expire, by revoking their leases. Only the keys of the workers may be
+// left.
 func (r *reminders) checkKeys() {
 	ctx := r.t.Context()
 	hints := 0

@@ -16,8 +16,9 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// TestServiceLivesThroughUpgrade follows docs/upgrading.md with a busy program that embeds the store. Then members fail,
-// and new clusters are restored from before and after the upgrade. Each step ends with an audit.
+// TestServiceLivesThroughUpgrade follows docs/upgrading.md with a busy program that embeds the
+// store. Then members fail, and new clusters are restored from before and after the upgrade. Each
+// step ends with an audit.
 func TestServiceLivesThroughUpgrade(t *testing.T) {
 	const newest = uint32(command.NewestFormat)
 	op := newOperator(t, v050)

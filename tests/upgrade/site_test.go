@@ -150,7 +150,8 @@ func (s *site) readJournal(name string) (acks []ack) {
 	return acks
 }
 
-// ledger returns the calls so far, a revision that includes them, and at least the changes up to that revision.
+// ledger returns the calls so far, a revision that includes them, and at least the changes up to
+// that revision.
 func (s *site) ledger() (ledger, kv.Revision) {
 	l := ledger{acks: slices.Clone(s.inherited.acks)}
 	for _, name := range s.journals {

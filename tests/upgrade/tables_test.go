@@ -29,7 +29,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// startProgram runs a program from testdata with the library of a commit, and returns a function that asks it.
+// startProgram runs a program from testdata with the library of a commit, and returns a function
+// that asks it.
 func startProgram(t *testing.T, db *replkv.DB, name, commit string) func(words ...any) string {
 	program := buildProgram(t, name, commit)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -55,7 +56,8 @@ func startProgram(t *testing.T, db *replkv.DB, name, commit string) func(words .
 	}
 }
 
-// TestIndexesBesideFormat2 shares a table between the library of v0.1.0, a program that declares the same index, and one that does not.
+// TestIndexesBesideFormat2 shares a table between the library of v0.1.0, a program that declares
+// the same index, and one that does not.
 func TestIndexesBesideFormat2(t *testing.T) {
 	if os.Getenv("REPLKV_UPGRADE") == "" {
 		t.Skip("set REPLKV_UPGRADE=1 to run this test")

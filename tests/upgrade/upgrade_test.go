@@ -15,7 +15,8 @@ import (
 
 var raised = fmt.Sprint("the cluster has format ", command.NewestFormat)
 
-// TestRollingUpgrade begins with a release of format 1, goes back on one member, and raises the format at the end.
+// TestRollingUpgrade begins with a release of format 1, goes back on one member, and raises the
+// format at the end.
 func TestRollingUpgrade(t *testing.T) {
 	op := startRollout(t, format1)
 	old, next := op.old, op.next
@@ -79,7 +80,8 @@ func TestBesideV060(t *testing.T) {
 	op.token.expire()
 }
 
-// goBack returns the last member to the earlier release after all have run this one, which must not raise the format by itself.
+// goBack returns the last member to the earlier release after all have run this one, which must not
+// raise the format by itself.
 func goBack(op *operator) *operator {
 	c := op.members[2]
 	op.restart(c, op.next)
@@ -88,8 +90,8 @@ func goBack(op *operator) *operator {
 	return op
 }
 
-// runBeside runs members of an earlier release beside those of this one. Each kind leads, and compares all members' data.
-// In the end, only the last member runs the earlier release.
+// runBeside runs members of an earlier release beside those of this one. Each kind leads, and
+// compares all members' data. In the end, only the last member runs the earlier release.
 func runBeside(t *testing.T, commit string) *operator {
 	op := startRollout(t, commit)
 	op.token = op.setExpiring("token")
@@ -107,7 +109,8 @@ func runBeside(t *testing.T, commit string) *operator {
 	return op
 }
 
-// raiseFormat upgrades the last member and raises the format, which the earlier release must then refuse.
+// raiseFormat upgrades the last member and raises the format, which the earlier release must then
+// refuse.
 func raiseFormat(op *operator) {
 	a, c := op.members[0], op.members[2]
 	op.refused("unknown to c", op.next, "upgrade", "-e", a.Addr)
@@ -126,8 +129,8 @@ func raiseFormat(op *operator) {
 	op.until(healthy, op.next, "check")
 }
 
-// hasVoted reports whether a member's log contains the record of a vote that the release of format 1
-// does not know.
+// hasVoted reports whether a member's log contains the record of a vote that the release of format
+// 1 does not know.
 func hasVoted(t *testing.T, dir string) bool {
 	names, err := filepath.Glob(filepath.Join(dir, "log", "*.log"))
 	if err != nil {

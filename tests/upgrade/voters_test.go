@@ -17,8 +17,9 @@ func TestRolloutWithVotersFromFormat4(t *testing.T) { rollOutWithVoters(t, forma
 func TestRolloutWithVotersFromV050(t *testing.T)    { rollOutWithVoters(t, v050) }
 func TestRolloutWithVotersFromV060(t *testing.T)    { rollOutWithVoters(t, v060) }
 
-// rollOutWithVoters replaces the replicas of an earlier release with empty ones of this release, and those with
-// empty ones of the earlier release again. Like a Deployment, it stops an old replica as soon as a new one passes /readyz.
+// rollOutWithVoters replaces the replicas of an earlier release with empty ones of this release,
+// and those with empty ones of the earlier release again. Like a Deployment, it stops an old
+// replica as soon as a new one passes /readyz.
 func rollOutWithVoters(t *testing.T, commit string) {
 	op := newOperator(t, commit)
 	c, err := process.NewCluster(t.TempDir(), strings.Fields("a b c d e f g h i")...)

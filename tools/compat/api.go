@@ -22,8 +22,9 @@ type packageSet map[string]*types.Package
 // private matches the packages that come with no promise.
 var private = regexp.MustCompile(`/(internal|examples|bench|tests|tools)(/|$)`)
 
-// stableBridge reports whether path is the package through which the other modules use the library. A program may combine
-// them with a later release of the library. That holds from v0.2.0 on, whose packages are the first to be in rooms.
+// stableBridge reports whether path is the package through which the other modules use the library.
+// A program may combine them with a later release of the library. That holds from v0.2.0 on, whose
+// packages are the first to be in rooms.
 func stableBridge(t tree, path string) bool {
 	_, err := os.Stat(filepath.Join(t.dir, "internal", "member"))
 	return err == nil && strings.HasSuffix(path, "/replkv/internal/bridge")
@@ -61,9 +62,10 @@ func publicPackages(t tree) (packageSet, error) {
 
 // apiBreaks returns the changes that apidiff finds incompatible.
 //
-// There are two exceptions. One is described at onlyMoved. The client interface that gRPC generates for a service gains a method
-// with each new RPC, and the generator offers no way to avoid that. Without the exception, no
-// service could ever grow. A program that implements such an interface must embed it.
+// There are two exceptions. One is described at onlyMoved. The client interface that gRPC generates
+// for a service gains a method with each new RPC, and the generator offers no way to avoid that.
+// Without the exception, no service could ever grow. A program that implements such an interface
+// must embed it.
 func apiBreaks(old, now packageSet, clientMethods map[string]bool) (out []string) {
 	for _, path := range slices.Sorted(maps.Keys(old)) {
 		if now[path] == nil {
@@ -85,8 +87,8 @@ var (
 	room       = regexp.MustCompile(`/internal/(\w+/)+`)
 )
 
-// onlyMoved reports whether a message of apidiff is about nothing but a package that has moved within internal/.
-// No program can import such a package, so none contains its path.
+// onlyMoved reports whether a message of apidiff is about nothing but a package that has moved
+// within internal/. No program can import such a package, so none contains its path.
 func onlyMoved(message string) bool {
 	m := typeChange.FindStringSubmatch(message)
 	return m != nil && m[1] != m[2] && room.ReplaceAllString(m[1], "/internal/") == room.ReplaceAllString(m[2], "/internal/")

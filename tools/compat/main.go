@@ -1,5 +1,6 @@
-// Command compat checks that the checkout still has everything that earlier releases had: the Go API
-// of all public packages, the protocols, the flags and exit codes of the commands, and the metrics.
+// Command compat checks that the checkout still has everything that earlier releases had: the Go
+// API of all public packages, the protocols, the flags and exit codes of the commands, and the
+// metrics.
 //
 //	go -C tools run ./compat            # compare with the first stable commits and the newest tag
 //	go -C tools run ./compat COMMIT...  # compare with these
@@ -18,7 +19,8 @@ import (
 	"github.com/replkv/replkv/tools/internal/repo"
 )
 
-// stable lists releases whose programs must work unchanged, by commit, because a clone may lack the tags.
+// stable lists releases whose programs must work unchanged, by commit, because a clone may lack the
+// tags.
 var stable = []string{"6bd86ab", "6b3ae34", "aab66e0c", "8211dc88", "20f6b8bd", "36e8d115", "44441d6e"}
 
 func main() {

@@ -47,8 +47,9 @@ func checkOut(root, release, work string) (tree, error) {
 	return t, nil
 }
 
-// prepare makes a module of a release use today's dependencies, as it would in an application that has raised
-// them. They are in the build cache, and the oldest releases require a version of raft that the project does not use.
+// prepare makes a module of a release use today's dependencies, as it would in an application that
+// has raised them. They are in the build cache, and the oldest releases require a version of raft
+// that the project does not use.
 func (t tree) prepare(root, module string) error {
 	for _, name := range []string{"go.mod", "go.sum"} {
 		current, err := os.ReadFile(filepath.Join(root, module, name))

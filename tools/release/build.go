@@ -13,7 +13,8 @@ import (
 	"github.com/replkv/replkv/tools/internal/repo"
 )
 
-// build writes the commands for all targets, the licence, those of their dependencies and the checksums to out.
+// build writes the commands for all targets, the licence, those of their dependencies and the
+// checksums to out.
 //
 // It builds with go install from a local proxy. So the programs are those that users would build,
 // and they contain the version of each module.

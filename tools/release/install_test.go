@@ -17,7 +17,8 @@ import (
 // user would.
 func TestInstall(t *testing.T) {
 	version, env := publishCheckout(t)
-	// application builds and runs a program that imports one of the modules, and returns its directory.
+	// application builds and runs a program that imports one of the modules, and returns its
+	// directory.
 	application := func(t *testing.T, module, imports, body string) string {
 		dir := t.TempDir()
 		write(t, filepath.Join(dir, "main.go"), fmt.Sprintf(program, imports, body))

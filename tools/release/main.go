@@ -1,5 +1,5 @@
-// Command release makes a release of the commit that is checked out. It runs CI's release tier, builds the
-// commands into dist/VERSION, and tags each public module. It pushes nothing.
+// Command release makes a release of the commit that is checked out. It runs CI's release tier,
+// builds the commands into dist/VERSION, and tags each public module. It pushes nothing.
 //
 //	go -C tools run ./release VERSION
 //

@@ -24,7 +24,8 @@ notices follow. The source of each module, including those under the Mozilla Pub
 // legal matches the names of the files that a licence may require us to pass on.
 var legal = regexp.MustCompile(`(?i)^(licen[cs]e|copying|copyright|notice|patents|unlicense)([-_.].*)?$`)
 
-// notices returns the licences and notices of everything that is linked into some programs. cache is the module cache that they were built with.
+// notices returns the licences and notices of everything that is linked into some programs. cache
+// is the module cache that they were built with.
 func notices(cache string, programs []string) (string, error) {
 	linked := map[string]module.Version{}
 	for _, program := range programs {
@@ -67,7 +68,8 @@ func notices(cache string, programs []string) (string, error) {
 	return out.String(), nil
 }
 
-// legalTexts returns the licences and notices in a module, also those of code that it has copied into a directory.
+// legalTexts returns the licences and notices in a module, also those of code that it has copied
+// into a directory.
 func legalTexts(files fs.FS) (string, error) {
 	var out strings.Builder
 	licensed := false

@@ -97,8 +97,8 @@ func serve(source, version, proxy string) (env []string, err error) {
 			}
 		}
 	}
-	// The go command also asks whether a package's own directory is a module. The second proxy has a
-	// file where it expects a directory. That error ends the search, so the network is not asked.
+	// The go command also asks whether a package's own directory is a module. The second proxy has
+	// a file where it expects a directory. That error ends the search, so the network is not asked.
 	stop := filepath.Join(proxy, "stop")
 	if err := errors.Join(os.MkdirAll(filepath.Join(stop, "github.com"), 0o755), os.WriteFile(filepath.Join(stop, path.Dir(repo.Library)), nil, 0o644)); err != nil {
 		return nil, err

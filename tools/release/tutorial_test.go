@@ -12,8 +12,9 @@ import (
 	"time"
 )
 
-// followTutorial runs the blocks of docs/tutorial.md in one shell. A block of text has lines that the block before it must print, with ...
-// for any text. It uses fixed ports, so it gets a network of its own, and the modules come from the local proxy and the module cache.
+// followTutorial runs the blocks of docs/tutorial.md in one shell. A block of text has lines that
+// the block before it must print, with ... for any text. It uses fixed ports, so it gets a network
+// of its own, and the modules come from the local proxy and the module cache.
 func followTutorial(t *testing.T, env []string) {
 	isolate := []string{"--user", "--map-root-user", "--net", "--pid", "--fork", "--kill-child"}
 	if out, err := exec.Command("unshare", append(isolate, "sh", "-c", "PATH=$PATH:/usr/sbin:/sbin; ip link set lo up && command -v curl")...).CombinedOutput(); err != nil {

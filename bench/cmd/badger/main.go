@@ -71,7 +71,8 @@ func visitCopy(key string, item *badger.Item, visit single.Visit) error {
 	return err
 }
 
-// Scan prefetches no values. That would only slow it down, because small ones are stored with their keys.
+// Scan prefetches no values. That would only slow it down, because small ones are stored with their
+// keys.
 func (s store) Scan(from string, n int, visit single.Visit) error {
 	return s.DB.View(func(tx *badger.Txn) (err error) {
 		it := tx.NewIterator(badger.IteratorOptions{})

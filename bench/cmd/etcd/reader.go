@@ -12,7 +12,8 @@ import (
 	"github.com/replkv/replkv/bench/reader"
 )
 
-// single implements reader.Store with a member that listens on no port. etcd has no cache of its own.
+// single implements reader.Store with a member that listens on no port. etcd has no cache of its
+// own.
 type single struct {
 	kv
 	server *embed.Etcd

@@ -1,4 +1,5 @@
-// Command nats measures the key-value store of NATS JetStream with its defaults: three servers in one process.
+// Command nats measures the key-value store of NATS JetStream with its defaults: three servers in
+// one process.
 package main
 
 import "github.com/replkv/replkv/bench/natskv"

@@ -1,4 +1,5 @@
-// Command natssync measures the key-value store of NATS JetStream with a sync for each write: three servers in one process.
+// Command natssync measures the key-value store of NATS JetStream with a sync for each write: three
+// servers in one process.
 package main
 
 import "github.com/replkv/replkv/bench/natskv"

@@ -11,8 +11,8 @@ import (
 	"github.com/replkv/replkv/bench/reader"
 )
 
-// single implements reader.Store. It has no log and no history, so its writes are a lower bound for any store that keeps
-// values in the order of their keys.
+// single implements reader.Store. It has no log and no history, so its writes are a lower bound for
+// any store that keeps values in the order of their keys.
 type single struct{ *store }
 
 func openSingle(_ context.Context, c reader.Config) (reader.Store, error) {

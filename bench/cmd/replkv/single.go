@@ -11,10 +11,12 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// sortingDelay is long enough for an idle store to begin sorting the values whose history has been compacted.
+// sortingDelay is long enough for an idle store to begin sorting the values whose history has been
+// compacted.
 const sortingDelay = 30 * time.Second
 
-// embeddedStore implements the Store of the group single, with the settings of the README's first program.
+// embeddedStore implements the Store of the group single, with the settings of the README's first
+// program.
 type embeddedStore struct{ db *replkv.DB }
 
 func openEmbedded(dir string) (group.Store, error) {

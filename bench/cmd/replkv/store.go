@@ -36,8 +36,8 @@ type store struct {
 	db *replkv.DB
 }
 
-// adder is replkv.Adder. It is declared here, so that this command also builds with a version of the
-// library that cannot add; see the flag -library of command shapes.
+// adder is replkv.Adder. It is declared here, so that this command also builds with a version of
+// the library that cannot add; see the flag -library of command shapes.
 type adder interface {
 	Add(ctx context.Context, key string, delta int64, opts ...replkv.SetOption) (int64, error)
 }

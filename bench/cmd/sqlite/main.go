@@ -1,5 +1,5 @@
-// Command sqlite serves the group single. It uses SQLite through database/sql and a driver in pure Go, with a write-ahead log,
-// a sync for each commit, 64 MiB of cache and prepared statements.
+// Command sqlite serves the group single. It uses SQLite through database/sql and a driver in pure
+// Go, with a write-ahead log, a sync for each commit, 64 MiB of cache and prepared statements.
 package main
 
 import (
@@ -29,8 +29,8 @@ func open(dir string) (single.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	// By default, database/sql keeps only two idle connections. Concurrent callers would keep opening
-	// new ones, whose caches are empty.
+	// By default, database/sql keeps only two idle connections. Concurrent callers would keep
+	// opening new ones, whose caches are empty.
 	db.SetMaxIdleConns(single.Callers)
 	_, err = db.Exec("CREATE TABLE IF NOT EXISTS records (key TEXT PRIMARY KEY, value BLOB) WITHOUT ROWID")
 	prepare := func(query string) *sql.Stmt {

@@ -9,7 +9,8 @@ import (
 	"github.com/replkv/replkv/bench/reader"
 )
 
-// Run loads a tiny store, opens it again, and reads it in each way. Package reader checks the results.
+// Run loads a tiny store, opens it again, and reads it in each way. Package reader checks the
+// results.
 func Run(t *testing.T, open reader.Open) {
 	if testing.Short() {
 		t.Skip("opens a store")

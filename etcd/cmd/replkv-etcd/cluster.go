@@ -25,7 +25,8 @@ type member struct {
 	replkv.Member
 }
 
-// parseCluster parses a list in the form of --initial-cluster. A name is repeated for each of its URLs.
+// parseCluster parses a list in the form of --initial-cluster. A name is repeated for each of its
+// URLs.
 func parseCluster(list, token string) (out []member, err error) {
 	for entry := range strings.SplitSeq(list, ",") {
 		name, text, ok := strings.Cut(entry, "=")
@@ -51,7 +52,8 @@ func parseCluster(list, token string) (out []member, err error) {
 	return out, nil
 }
 
-// members returns the cluster that an empty directory founds or joins. The first member is this one.
+// members returns the cluster that an empty directory founds or joins. The first member is this
+// one.
 func (o *options) members() ([]member, error) {
 	list, source, err := o.initialCluster()
 	if err != nil {
@@ -125,7 +127,8 @@ func reaches(urls endpoint.List, u endpoint.URL) bool {
 	})
 }
 
-// lookUp retries until ctx is done, because the name of a new container may take a moment to appear.
+// lookUp retries until ctx is done, because the name of a new container may take a moment to
+// appear.
 func lookUp(ctx context.Context, host string) []string {
 	for {
 		if ips, err := net.DefaultResolver.LookupHost(ctx, host); err == nil || ctx.Err() != nil {

@@ -10,7 +10,8 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 )
 
-// serveDNS answers look-ups from memory: one SRV name with two members, which are on the loopback address.
+// serveDNS answers look-ups from memory: one SRV name with two members, which are on the loopback
+// address.
 func serveDNS(t *testing.T, service string) {
 	answer := func(conn net.Conn) {
 		defer conn.Close()

@@ -40,8 +40,8 @@ func (o *options) config(members []member, log *slog.Logger) (replkv.Config, err
 	return cfg, nil
 }
 
-// tuning returns the part of the store's configuration that does not depend on who the members are. It also
-// brings o.etcd into the ranges that the store supports.
+// tuning returns the part of the store's configuration that does not depend on who the members are.
+// It also brings o.etcd into the ranges that the store supports.
 func (o *options) tuning(log *slog.Logger) (replkv.Config, error) {
 	if o.etcd.MaxRequestBytes > mostRequestBytes {
 		log.Warn("--max-request-bytes is above replkv's limit, so requests above 3 MiB are still refused", "value", o.etcd.MaxRequestBytes)
@@ -68,8 +68,8 @@ func (o *options) tuning(log *slog.Logger) (replkv.Config, error) {
 	return cfg, o.retention(&cfg)
 }
 
-// timing maps etcd's range of timeouts to the store's, which has at least ten heartbeats in an election
-// timeout of at least 50 ms.
+// timing maps etcd's range of timeouts to the store's, which has at least ten heartbeats in an
+// election timeout of at least 50 ms.
 func (o *options) timing(cfg *replkv.Config) error {
 	if o.election < 0 || o.heartbeat < 0 {
 		return fmt.Errorf("--election-timeout (%d ms) and --heartbeat-interval (%d ms) must not be negative", o.election, o.heartbeat)

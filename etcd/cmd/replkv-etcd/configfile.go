@@ -16,8 +16,8 @@ import (
 	"github.com/replkv/replkv/internal/base/input"
 )
 
-// sections maps the keys in the nested parts of etcd's configuration file to flags. All other keys have the
-// names of their flags.
+// sections maps the keys in the nested parts of etcd's configuration file to flags. All other keys
+// have the names of their flags.
 var sections = map[string]map[string]string{
 	"client-transport-security": {
 		"cert-file": "cert-file", "key-file": "key-file", "client-cert-file": "client-cert-file", "client-key-file": "client-key-file",
@@ -35,8 +35,9 @@ var sections = map[string]map[string]string{
 	"discovery-config": {"token": "discovery-token", "client": "discovery-endpoints"},
 }
 
-// flagOfKey returns the flag for a key at the top of the file, or "". As in etcd, the settings of a section
-// count only there. Those of discovery count anywhere, because a member would found a cluster without them.
+// flagOfKey returns the flag for a key at the top of the file, or "". As in etcd, the settings of a
+// section count only there. Those of discovery count anywhere, because a member would found a
+// cluster without them.
 func flagOfKey(key string) string {
 	if slices.Contains(discoveryFlags, key) {
 		return key
@@ -52,7 +53,8 @@ func flagOfKey(key string) string {
 	return key
 }
 
-// ownOctal matches a number with a leading zero for one of ownFlags. YAML would read it as octal unless it is quoted.
+// ownOctal matches a number with a leading zero for one of ownFlags. YAML would read it as octal
+// unless it is quoted.
 var ownOctal = regexp.MustCompile(`(?im)^([ \t]*(?:` + strings.Join(ownFlags, "|") + `)[ \t]*:[ \t]+)(\+?0[0-9_]+)([ \t\r]|$)`)
 
 // readConfigFile sets the flags from etcd's configuration file. Like etcd, it skips unknown keys.

@@ -19,9 +19,9 @@ import (
 // subdirectory is where the store is if --data-dir contained other files at the first start.
 const subdirectory = "replkv"
 
-// chooseDir replaces o.dir with the store's directory. etcd keeps its data in a subdirectory of --data-dir, so
-// deployments put files of their own beside it. The store needs a directory to itself. fills is true for the commands that
-// put data into it.
+// chooseDir replaces o.dir with the store's directory. etcd keeps its data in a subdirectory of
+// --data-dir, so deployments put files of their own beside it. The store needs a directory to
+// itself. fills is true for the commands that put data into it.
 func (o *options) chooseDir(fills bool, log *slog.Logger) error {
 	dir := o.dir
 	member, foreign, err := classify(dir)
@@ -45,7 +45,8 @@ func (o *options) chooseDir(fills bool, log *slog.Logger) error {
 	return nil
 }
 
-// founderFlags returns the flags that decide who this member is, for a suggested command. It begins with a space.
+// founderFlags returns the flags that decide who this member is, for a suggested command. It begins
+// with a space.
 func (o *options) founderFlags(dir string) string {
 	out := quote.Flag("data-dir", dir) + quote.Flag("name", o.name) + quote.Flag("initial-cluster-token", o.token)
 	if o.advertisePeer.given {

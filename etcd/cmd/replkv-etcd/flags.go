@@ -203,7 +203,8 @@ func (f sharedFlags) CountVar(p *int64, name, usage string) { f.Var(input.Count(
 
 func (f sharedFlags) ListVar(p *[]string, name, usage string) { f.Var((*repeatedFlag)(p), name, usage) }
 
-// repeatedFlag is a list that each use of the flag adds to. Only commas separate its entries, which may be file names.
+// repeatedFlag is a list that each use of the flag adds to. Only commas separate its entries, which
+// may be file names.
 type repeatedFlag []string
 
 func (f *repeatedFlag) String() string { return strings.Join(*f, ",") }

@@ -16,8 +16,8 @@ import (
 	"go.etcd.io/etcd/server/v3/embed"
 )
 
-// TestEveryFlagOfEtcd fails if etcd has a flag or a key of its file that replkv-etcd does not know. Each flag
-// must also accept etcd's default, and be a switch exactly if it is one in etcd.
+// TestEveryFlagOfEtcd fails if etcd has a flag or a key of its file that replkv-etcd does not know.
+// Each flag must also accept etcd's default, and be a switch exactly if it is one in etcd.
 func TestEveryFlagOfEtcd(t *testing.T) {
 	theirs := flag.NewFlagSet("etcd", flag.ContinueOnError)
 	embed.NewConfig().AddFlags(theirs)
@@ -230,7 +230,8 @@ func TestInitialCluster(t *testing.T) {
 	}
 }
 
-// A setting that cannot be honoured and concerns security or data stops the start, and the error names it.
+// A setting that cannot be honoured and concerns security or data stops the start, and the error
+// names it.
 func TestRefusedSettings(t *testing.T) {
 	cert, key := writeCertificate(t)
 	secure := "--listen-client-urls=https://127.0.0.1:0 --cert-file=" + cert + " --key-file=" + key

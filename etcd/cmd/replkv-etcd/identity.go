@@ -19,8 +19,8 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// identify returns the store's configuration. As in etcd, the --initial-* flags decide who this member is
-// only while its directory is empty.
+// identify returns the store's configuration. As in etcd, the --initial-* flags decide who this
+// member is only while its directory is empty.
 func (o *options) identify(ctx context.Context, known *roster.Roster, log *slog.Logger) (replkv.Config, error) {
 	owner, err := datadir.ReadOwner(disk.Default, o.dir)
 	switch {
@@ -34,8 +34,8 @@ func (o *options) identify(ctx context.Context, known *roster.Roster, log *slog.
 	return o.restart(ctx, known, owner, log)
 }
 
-// firstStart configures a member that founds or joins a cluster. owner is set if an earlier attempt has
-// created the directory.
+// firstStart configures a member that founds or joins a cluster. owner is set if an earlier attempt
+// has created the directory.
 func (o *options) firstStart(ctx context.Context, known *roster.Roster, owner *datadir.Owner, log *slog.Logger) (cfg replkv.Config, err error) {
 	members, err := o.members()
 	if err != nil {
@@ -106,7 +106,8 @@ func (o *options) ownURLs(known *roster.Roster, owner datadir.Owner, listed []me
 	if urls := known.Locate(owner.ID, advertised); urls != nil {
 		return urls, nil
 	}
-	// The directory has no roster, because an earlier release, import or replkv recover has written it.
+	// The directory has no roster, because an earlier release, import or replkv recover has written
+	// it.
 	urls := o.advertisePeer.List
 	if i := slices.IndexFunc(listed, func(m member) bool { return m.ID == owner.ID }); i >= 0 && advertised == nil {
 		urls = listed[i].urls

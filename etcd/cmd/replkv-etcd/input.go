@@ -13,8 +13,8 @@ import (
 	"github.com/replkv/replkv/internal/base/input"
 )
 
-// parse reads the settings, and returns the arguments after the flags. As in etcd, each flag can also be set
-// with an environment variable, unless that is empty. The flag itself takes precedence.
+// parse reads the settings, and returns the arguments after the flags. As in etcd, each flag can
+// also be set with an environment variable, unless that is empty. The flag itself takes precedence.
 func parse(args []string, env func(string) string, stderr io.Writer) (o *options, rest []string, err error) {
 	o = &options{}
 	f := o.flags(stderr)
@@ -66,8 +66,8 @@ func envName(flag string) string {
 	return "ETCD_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// setLoosely sets a flag from a variable or a file. Some values stay as they are: the members' IDs depend
-// on the exact token, as in etcd, and clean needs the literal name and directory.
+// setLoosely sets a flag from a variable or a file. Some values stay as they are: the members' IDs
+// depend on the exact token, as in etcd, and clean needs the literal name and directory.
 func setLoosely(f *flag.FlagSet, name, value string) error {
 	if name == "initial-cluster-token" || name == "name" || name == "data-dir" {
 		return f.Set(name, value)
@@ -78,8 +78,8 @@ func setLoosely(f *flag.FlagSet, name, value string) error {
 	return f.Set(name, input.Bare(value))
 }
 
-// clean removes quotes, spaces and empty entries from the flags, and chooses the directory. URLs keep their
-// letter case, because the members' IDs depend on it.
+// clean removes quotes, spaces and empty entries from the flags, and chooses the directory. URLs
+// keep their letter case, because the members' IDs depend on it.
 func (o *options) clean() (err error) {
 	literal := cmp.Or(o.dir, o.name+".etcd")
 	o.name = input.Bare(o.name)
@@ -116,8 +116,8 @@ func (o *options) clean() (err error) {
 	return nil
 }
 
-// joinEntries joins the entries of --initial-cluster with commas. A word that is no entry is part of the
-// next name, because etcd allows spaces in names.
+// joinEntries joins the entries of --initial-cluster with commas. A word that is no entry is part
+// of the next name, because etcd allows spaces in names.
 func joinEntries(entries []string) string {
 	var out strings.Builder
 	for i, entry := range entries {

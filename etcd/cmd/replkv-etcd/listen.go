@@ -14,7 +14,8 @@ import (
 	"github.com/replkv/replkv/etcd/internal/endpoint"
 )
 
-// port is a socket that the member listens on. As in etcd, two URLs with different schemes may share one.
+// port is a socket that the member listens on. As in etcd, two URLs with different schemes may
+// share one.
 type port struct {
 	net.Addr
 	url           endpoint.URL
@@ -30,8 +31,8 @@ const (
 	servesHTTP
 )
 
-// listeners is one net.Listener for several ports, so that a limit on connections applies to all of them
-// together. The LocalAddr of a connection is its *port.
+// listeners is one net.Listener for several ports, so that a limit on connections applies to all of
+// them together. The LocalAddr of a connection is its *port.
 type listeners struct {
 	ports  []*port
 	conns  chan net.Conn

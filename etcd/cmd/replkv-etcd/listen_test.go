@@ -109,7 +109,8 @@ func TestPorts(t *testing.T) {
 	}
 }
 
-// URLs that share a port serve only what their own flag asks for. Otherwise gRPC would need no certificate here.
+// URLs that share a port serve only what their own flag asks for. Otherwise gRPC would need no
+// certificate here.
 func TestSharedPort(t *testing.T) {
 	l := newListeners()
 	defer l.Close()

@@ -29,8 +29,8 @@ func (l *logFlags) define(f *flag.FlagSet) {
 	f.StringVar(&l.rotation, "log-rotation-config-json", "{}", "maxsize in MB, maxage in days, maxbackups, localtime and compress")
 }
 
-// open returns the logger, and a function that closes its files. If a file cannot be opened, the log goes to
-// stderr instead, so that a member is not kept from starting by its log.
+// open returns the logger, and a function that closes its files. If a file cannot be opened, the
+// log goes to stderr instead, so that a member is not kept from starting by its log.
 func (l *logFlags) open(stdout, stderr io.Writer) (*slog.Logger, func(), error) {
 	var level slog.Level
 	switch name := strings.ToLower(l.level); name {

@@ -141,7 +141,8 @@ func TestMoveWithoutRoster(t *testing.T) {
 	}
 }
 
-// TestLifeOfMembers adds a learner and a voter as kubeadm and etcdctl do, and then moves a member in both ways.
+// TestLifeOfMembers adds a learner and a voter as kubeadm and etcdctl do, and then moves a member
+// in both ways.
 func TestLifeOfMembers(t *testing.T) {
 	t.Parallel()
 	ctx := patient(t)
@@ -241,8 +242,8 @@ func TestLifeOfMembers(t *testing.T) {
 	})
 }
 
-// A member that no operator has added needs the cluster's token. The members have separate certificates for
-// accepting and for opening connections.
+// A member that no operator has added needs the cluster's token. The members have separate
+// certificates for accepting and for opening connections.
 func TestJoinNeedsTokenOrOperator(t *testing.T) {
 	t.Parallel()
 	ctx, dir := patient(t), t.TempDir()

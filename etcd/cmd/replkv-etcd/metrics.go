@@ -17,14 +17,15 @@ import (
 )
 
 // monitor exports series with etcd's names and labels, so that alerts and dashboards for etcd keep
-// working. It keeps them out of Prometheus' global registry, where etcd's packages register series of
-// the same names that would stay at zero.
+// working. It keeps them out of Prometheus' global registry, where etcd's packages register series
+// of the same names that would stay at zero.
 type monitor struct {
 	*clientSeries
 	*peerSeries
 }
 
-// newMonitor returns a monitor. extensive adds the durations of calls, like etcd's --metrics=extensive.
+// newMonitor returns a monitor. extensive adds the durations of calls, like etcd's
+// --metrics=extensive.
 func newMonitor(extensive bool) *monitor {
 	return &monitor{newClientSeries(extensive), newPeerSeries()}
 }

@@ -52,7 +52,8 @@ func (c *clientSeries) clientServerOptions() []grpc.ServerOption {
 	}
 }
 
-// countWrite counts what etcd calls proposals. A write that the cluster refuses has not failed in that sense.
+// countWrite counts what etcd calls proposals. A write that the cluster refuses has not failed in
+// that sense.
 func (c *clientSeries) countWrite(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 	if !isWrite(req) {
 		return next(ctx, req)

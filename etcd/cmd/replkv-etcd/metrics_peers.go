@@ -18,7 +18,8 @@ import (
 const (
 	// maxPeerSeries limits how many IDs get series, because a caller can claim any ID.
 	maxPeerSeries = 256
-	// maxPingBytes is the size up to which a heartbeat measures the round trip rather than the bandwidth.
+	// maxPingBytes is the size up to which a heartbeat measures the round trip rather than the
+	// bandwidth.
 	maxPingBytes = 1 << 10
 )
 

@@ -70,7 +70,8 @@ func (m *monitored) await(t *testing.T, series string, low, high float64) {
 	t.Fatalf("%s is %s, want %v to %v", series, last, low, high)
 }
 
-// TestEtcdSeries checks the series of etcd's alerts and dashboard, before and after the loss of the quorum.
+// TestEtcdSeries checks the series of etcd's alerts and dashboard, before and after the loss of the
+// quorum.
 func TestEtcdSeries(t *testing.T) {
 	t.Parallel()
 	var all []replkv.Member

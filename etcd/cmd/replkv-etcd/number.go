@@ -11,7 +11,8 @@ import (
 	"github.com/replkv/replkv/internal/base/input"
 )
 
-// numberVar adds a flag that reads a number as etcd does, including octal ones, but whose errors name their cause.
+// numberVar adds a flag that reads a number as etcd does, including octal ones, but whose errors
+// name their cause.
 func numberVar[T int | uint](f *flag.FlagSet, p *T, name string, value T, usage string) {
 	*p = value
 	f.Var(numberFlag[T]{p}, name, usage)

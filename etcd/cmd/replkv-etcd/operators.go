@@ -13,8 +13,8 @@ import (
 
 // This file adds what the store does not know to its answers to the command replkv.
 
-// describeForOperators replaces the members' addresses with those for clients, because the command asks each member in
-// turn, and the peer ports do not serve it.
+// describeForOperators replaces the members' addresses with those for clients, because the command
+// asks each member in turn, and the peer ports do not serve it.
 func (n *node) describeForOperators(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 	response, err := next(ctx, request)
 	st, ok := response.(*replkvv1.StatusResponse)
@@ -29,7 +29,8 @@ func (n *node) describeForOperators(ctx context.Context, request any, _ *grpc.Un
 	return st, nil
 }
 
-// clientAddr returns the first client address of a member that another host may reach, or else one that this host may.
+// clientAddr returns the first client address of a member that another host may reach, or else one
+// that this host may.
 func (n *node) clientAddr(id, fallback string) string {
 	for _, text := range n.roster.ClientURLs(id) {
 		switch u, err := endpoint.Parse(text); {

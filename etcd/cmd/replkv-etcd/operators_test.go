@@ -48,7 +48,8 @@ func must(t *testing.T) func(_ any, err error) {
 	}
 }
 
-// enableUsers adds the users root and ann, whose names are their passwords. ann may read and write all keys.
+// enableUsers adds the users root and ann, whose names are their passwords. ann may read and write
+// all keys.
 func enableUsers(t *testing.T, ctx context.Context, c *clientv3.Client) {
 	for _, name := range []string{"root", "ann"} {
 		must(t)(c.UserAdd(ctx, name, name))
@@ -72,8 +73,8 @@ func withPassword(ctx context.Context, pair string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(pair)))
 }
 
-// callEmpty calls any method with an empty request. It reads all responses, because a backup that is abandoned counts
-// towards the limit on backups for a while.
+// callEmpty calls any method with an empty request. It reads all responses, because a backup that
+// is abandoned counts towards the limit on backups for a while.
 func callEmpty(ctx context.Context, conn *grpc.ClientConn, method string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -98,7 +99,8 @@ func callEmpty(ctx context.Context, conn *grpc.ClientConn, method string) error 
 	return err
 }
 
-// TestOnlyRootOperates calls every method of replkv's services, and the routes of the status page, on both ports.
+// TestOnlyRootOperates calls every method of replkv's services, and the routes of the status page,
+// on both ports.
 func TestOnlyRootOperates(t *testing.T) {
 	t.Parallel()
 	ctx := patient(t)

@@ -8,10 +8,11 @@ import (
 	"strings"
 )
 
-// This file contains the flags of etcd 3.5 to 3.7 that replkv-etcd does not honour. TestEveryFlagOfEtcd
-// fails if etcd has one that is neither here nor honoured.
+// This file contains the flags of etcd 3.5 to 3.7 that replkv-etcd does not honour.
+// TestEveryFlagOfEtcd fails if etcd has one that is neither here nor honoured.
 
-// ignoredValues and ignoredSwitches tune parts of etcd that replkv does not have, or ask for what it always does.
+// ignoredValues and ignoredSwitches tune parts of etcd that replkv does not have, or ask for what
+// it always does.
 var (
 	ignoredValues = strings.Fields(`
 		auth-token backend-batch-interval backend-batch-limit backend-bbolt-freelist-type bootstrap-defrag-threshold-megabytes
@@ -36,8 +37,8 @@ var (
 		peer-election-timeout peer-heartbeat-interval retry-interval snapshot test.coverprofile test.outputdir v vv`)  // etcd ignores this last group, too
 )
 
-// discoveryFlags choose the cluster through a discovery service. They stop the start of an empty directory,
-// which would otherwise found a cluster of its own.
+// discoveryFlags choose the cluster through a discovery service. They stop the start of an empty
+// directory, which would otherwise found a cluster of its own.
 var discoveryFlags = []string{"discovery", "discovery-endpoints", "discovery-token"}
 
 // onceExperimental are the flags whose names begin with experimental- in etcd 3.5.
@@ -84,7 +85,8 @@ func (o *options) otherFlags(f *flag.FlagSet) {
 // valuedSwitches are ignored switches of etcd that take a value here, as in release 6bd86ab.
 var valuedSwitches = []string{"pre-vote", "strict-reconfig-check"}
 
-// completeSwitches gives a value to those of valuedSwitches that have none, so that etcd's form works, too.
+// completeSwitches gives a value to those of valuedSwitches that have none, so that etcd's form
+// works, too.
 func completeSwitches(args []string) []string {
 	out := slices.Clone(args)
 	for i, arg := range args {
@@ -105,7 +107,8 @@ var consequences = map[string]string{
 	"wal-dir":                    "the log is in the data directory",
 }
 
-// reportIgnored logs each setting that has no effect, once. It omits the values, which may be passwords.
+// reportIgnored logs each setting that has no effect, once. It omits the values, which may be
+// passwords.
 func (o *options) reportIgnored(log *slog.Logger) {
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(o.ignored))) {
 		if note := consequences[name]; note != "" {

@@ -62,8 +62,8 @@ func beginning(name string) []byte {
 	return head
 }
 
-// restore creates the directory of one member of --initial-cluster. As with etcdutl, the flags give the members their
-// names and IDs.
+// restore creates the directory of one member of --initial-cluster. As with etcdutl, the flags give
+// the members their names and IDs.
 func (o *options) restore(ctx context.Context, from string, log *slog.Logger, stdout io.Writer) error {
 	point := o.point
 	point.Keys.Identity = o.archive.Keys.Identity

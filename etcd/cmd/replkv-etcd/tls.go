@@ -49,7 +49,8 @@ func (t *tlsFlags) define(f *flag.FlagSet, prefix, callers string) {
 	}
 }
 
-// restriction returns a flag that is set and that refuses some of the authority's certificates, or "".
+// restriction returns a flag that is set and that refuses some of the authority's certificates, or
+// "".
 func (t *tlsFlags) restriction() string {
 	switch {
 	case t.crl != "":
@@ -62,8 +63,8 @@ func (t *tlsFlags) restriction() string {
 	return ""
 }
 
-// check returns an error if the flags ask for a protection that the URLs in listenFlag would not have. etcd
-// starts in some of these cases.
+// check returns an error if the flags ask for a protection that the URLs in listenFlag would not
+// have. etcd starts in some of these cases.
 func (t *tlsFlags) check(listenFlag string, urls endpoint.List) error {
 	switch secure := urls.AnySecure(); {
 	case (t.cert == "") != (t.key == ""):
@@ -84,8 +85,8 @@ func (t *tlsFlags) check(listenFlag string, urls endpoint.List) error {
 	return nil
 }
 
-// server returns the TLS configuration for the URLs in listenFlag, or nil if they all use plain text. As in
-// etcd, the scheme decides.
+// server returns the TLS configuration for the URLs in listenFlag, or nil if they all use plain
+// text. As in etcd, the scheme decides.
 func (t *tlsFlags) server(log *slog.Logger, policy *tlsPolicy, listenFlag string, urls endpoint.List) (*tls.Config, error) {
 	base, err := policy.config()
 	if err = cmp.Or(err, t.check(listenFlag, urls)); err != nil {
@@ -172,8 +173,8 @@ func (o *options) clientConfig(log *slog.Logger) (*tls.Config, error) {
 	return o.client.server(log, &o.tls, flags, urls)
 }
 
-// peerConfigs returns the TLS configurations for connections from and to other members, or nil for plain
-// text.
+// peerConfigs returns the TLS configurations for connections from and to other members, or nil for
+// plain text.
 func (o *options) peerConfigs(log *slog.Logger) (server, client *tls.Config, err error) {
 	t := &o.peer
 	if server, err = t.server(log, &o.tls, "--listen-peer-urls", o.listenPeer.List); server == nil || err != nil {
@@ -211,8 +212,8 @@ func sameFile(a, b string) bool {
 	return err == nil && err2 == nil && bytes.Equal(first, second)
 }
 
-// dialer returns the function that connects to other members. A member that listens only with TLS also
-// connects only with TLS, so that a cluster can turn it on and keep its http:// URLs.
+// dialer returns the function that connects to other members. A member that listens only with TLS
+// also connects only with TLS, so that a cluster can turn it on and keep its http:// URLs.
 func (o *options) dialer(life context.Context, cfg *tls.Config) func(context.Context, endpoint.URL) (net.Conn, error) {
 	tcp := dial.New(life)
 	return func(ctx context.Context, u endpoint.URL) (conn net.Conn, err error) {

@@ -37,8 +37,8 @@ func idleAddr(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// TestProtectionOrNoStart tries every combination of scheme and TLS settings on both ports, as flags and
-// as environment variables.
+// TestProtectionOrNoStart tries every combination of scheme and TLS settings on both ports, as
+// flags and as environment variables.
 func TestProtectionOrNoStart(t *testing.T) {
 	cert, key := writeCertificate(t)
 	addr := idleAddr(t)
@@ -80,8 +80,8 @@ func TestProtectionOrNoStart(t *testing.T) {
 	}
 }
 
-// With http:// URLs, a member serves plain text although it has a certificate. It refuses new members
-// whose URLs ask for TLS or are malformed.
+// With http:// URLs, a member serves plain text although it has a certificate. It refuses new
+// members whose URLs ask for TLS or are malformed.
 func TestPlainMember(t *testing.T) {
 	t.Parallel()
 	cert, key := writeCertificate(t)

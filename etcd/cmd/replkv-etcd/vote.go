@@ -17,12 +17,13 @@ import (
 	"github.com/replkv/replkv/internal/base/wait"
 )
 
-// A member that joins as a voter gets its vote only once it has caught up. Until then it must not look healthy, or an
-// operator would stop another member that the quorum still needs.
+// A member that joins as a voter gets its vote only once it has caught up. Until then it must not
+// look healthy, or an operator would stop another member that the quorum still needs.
 
 var errNoVote = errors.New("this member has no vote yet, because it is still catching up")
 
-// watchVote closes n.voting and starts gRPC's health service, at once if the member does not wait for a vote.
+// watchVote closes n.voting and starts gRPC's health service, at once if the member does not wait
+// for a vote.
 func (n *node) watchVote(ctx context.Context, tasks *sync.WaitGroup) {
 	votes := func() {
 		close(n.voting)
@@ -43,8 +44,9 @@ func (n *node) watchVote(ctx context.Context, tasks *sync.WaitGroup) {
 	})
 }
 
-// countsForQuorum reports whether this member's vote is committed. Its own list of members does not prove that,
-// because a follower uses a change as soon as it receives it, which can be before the leader has stored it.
+// countsForQuorum reports whether this member's vote is committed. Its own list of members does not
+// prove that, because a follower uses a change as soon as it receives it, which can be before the
+// leader has stored it.
 func countsForQuorum(ctx context.Context, db *replkv.DB) bool {
 	st := db.Status()
 	if !st.MayVote {

@@ -23,7 +23,8 @@ import (
 	"github.com/replkv/replkv/store/disk/faultfs"
 )
 
-// TestVoteCountsOnceCommitted slows the leader's disk, so that the new member learns of its vote first.
+// TestVoteCountsOnceCommitted slows the leader's disk, so that the new member learns of its vote
+// first.
 func TestVoteCountsOnceCommitted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := cluster.New(1)
@@ -56,7 +57,8 @@ func TestVoteCountsOnceCommitted(t *testing.T) {
 	})
 }
 
-// TestAddedMemberVotesOnceHealthy also checks that --require-member-add refuses a member that was not added.
+// TestAddedMemberVotesOnceHealthy also checks that --require-member-add refuses a member that was
+// not added.
 func TestAddedMemberVotesOnceHealthy(t *testing.T) {
 	t.Parallel()
 	ctx := patient(t)
@@ -112,7 +114,8 @@ func TestAddedMemberVotesOnceHealthy(t *testing.T) {
 	wg.Wait()
 }
 
-// TestAuthenticationRequiresAdd lets a member past the roster's question, as one that does not ask would get.
+// TestAuthenticationRequiresAdd lets a member past the roster's question, as one that does not ask
+// would get.
 func TestAuthenticationRequiresAdd(t *testing.T) {
 	t.Parallel()
 	ctx := patient(t)

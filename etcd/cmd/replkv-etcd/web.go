@@ -101,7 +101,8 @@ func (f listFlag) allows(word string) bool {
 
 type secureKey struct{}
 
-// markTLS records whether a connection uses TLS. net/http cannot tell, because split has handled it.
+// markTLS records whether a connection uses TLS. net/http cannot tell, because split has handled
+// it.
 func markTLS(ctx context.Context, c net.Conn) context.Context {
 	if tlsOf(c) == nil {
 		return ctx

@@ -57,8 +57,8 @@ func (u URL) Wildcard() bool {
 // socketPort is the port in the address of a socket, because the store's addresses must have one.
 const socketPort = ":unix"
 
-// Addr returns the address under which the store knows a member with this URL. A wildcard such as 0.0.0.0
-// becomes the loopback address, which is where a connection to it arrives.
+// Addr returns the address under which the store knows a member with this URL. A wildcard such as
+// 0.0.0.0 becomes the loopback address, which is where a connection to it arrives.
 func (u URL) Addr() string {
 	host, port, err := net.SplitHostPort(u.Target)
 	switch {

@@ -10,15 +10,15 @@ import (
 )
 
 const (
-	// mostPartBytes limits each part of an entry in JSON. With mostFormer, it keeps a table below gRPC's limit
-	// of 4 MiB for a message.
+	// mostPartBytes limits each part of an entry in JSON. With mostFormer, it keeps a table below
+	// gRPC's limit of 4 MiB for a message.
 	mostPartBytes = 8 << 10
 	// mostVersion is far above any number of changes, and keeps table.next from overflowing.
 	mostVersion = 1 << 62
 )
 
-// check returns an error if a table from a file or from another member has an entry that no member writes.
-// Such an entry would spread to all members, and a later change might not replace it.
+// check returns an error if a table from a file or from another member has an entry that no member
+// writes. Such an entry would spread to all members, and a later change might not replace it.
 func (t table) check() error {
 	for id, e := range t {
 		if err := errors.Join(bridge.CheckID(id), e.check()); err != nil {
@@ -39,7 +39,8 @@ func (e entry) check() error {
 	return errors.Join(err, CheckSize(e.Peer.URLs...), CheckSize(append([]string{e.About.Name}, e.About.ClientURLs...)...))
 }
 
-// CheckSize returns an error if a member's peer URLs, or its name and client URLs, are too long for the roster.
+// CheckSize returns an error if a member's peer URLs, or its name and client URLs, are too long for
+// the roster.
 func CheckSize(texts ...string) error {
 	if b, _ := json.Marshal(texts); len(b) > mostPartBytes {
 		return fmt.Errorf("%d bytes are more than the limit of %d", len(b), mostPartBytes)

@@ -13,8 +13,8 @@ import (
 // headStart is how long a URL is tried alone before the member's next one is tried, too.
 const headStart = 300 * time.Millisecond
 
-// Dial connects to the member that the store knows at addr. If that address does not answer, Dial tries the
-// member's other peer URLs. It is the store's Config.Dial.
+// Dial connects to the member that the store knows at addr. If that address does not answer, Dial
+// tries the member's other peer URLs. It is the store's Config.Dial.
 func (r *Roster) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	urls := r.candidates(addr)
 	if len(urls) == 1 {

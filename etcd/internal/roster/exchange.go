@@ -113,7 +113,8 @@ func (r *Roster) copy() table {
 	return maps.Clone(r.Entries)
 }
 
-// ask sends a request to a member. A release without a roster answers with its own entry and nothing else.
+// ask sends a request to a member. A release without a roster answers with its own entry and
+// nothing else.
 func (r *Roster) ask(ctx context.Context, to replkv.Member, request message) (response message, err error) {
 	conn, err := grpc.NewClient("passthrough:///member", grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithContextDialer(r.dialer(to.Addr)))
 	if err != nil {
@@ -198,8 +199,9 @@ func (r *Roster) exchange(ctx context.Context, cluster [16]byte) error {
 	return nil
 }
 
-// Refresh merges the roster with those of the other members. Unless it returns an error, the roster then
-// contains all earlier changes, and a majority of the voters has stored what it contained before.
+// Refresh merges the roster with those of the other members. Unless it returns an error, the roster
+// then contains all earlier changes, and a majority of the voters has stored what it contained
+// before.
 func (r *Roster) Refresh(ctx context.Context) error {
 	return r.exchange(ctx, r.db.Status().Cluster)
 }
@@ -211,8 +213,8 @@ func (r *Roster) Glance(ctx context.Context) {
 	r.Refresh(ctx)
 }
 
-// CatchUp fetches the changes that a member has missed while it was down, such as its new peer URLs. It is
-// for use before Attach. Members that do not answer soon are skipped.
+// CatchUp fetches the changes that a member has missed while it was down, such as its new peer
+// URLs. It is for use before Attach. Members that do not answer soon are skipped.
 func (r *Roster) CatchUp(ctx context.Context, id string, cluster [16]byte) {
 	ctx, cancel := context.WithTimeout(ctx, 2*patience)
 	defer cancel()

@@ -98,7 +98,8 @@ func TestExchangeRefuses(t *testing.T) {
 	}
 }
 
-// The token admits any new member, so only one that an operator has added may get it from the cluster.
+// The token admits any new member, so only one that an operator has added may get it from the
+// cluster.
 func TestWhoGetsTheToken(t *testing.T) {
 	r, self := founder(t)
 	if response, err := r.ask(t.Context(), self, message{}); err != nil || response.TokenHash != [16]byte{} {
@@ -156,8 +157,8 @@ func TestAddedMemberOfOldReleaseGetsItsName(t *testing.T) {
 	}
 }
 
-// A member is removed while it is down, and added again with the same URL and so the same ID. If it starts
-// with its old directory by mistake, it must still be able to join with an empty one.
+// A member is removed while it is down, and added again with the same URL and so the same ID. If it
+// starts with its old directory by mistake, it must still be able to join with an empty one.
 func TestOldDirectoryLeavesNewEntryAlone(t *testing.T) {
 	r, self := founder(t)
 	for range 2 {

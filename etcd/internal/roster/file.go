@@ -10,12 +10,13 @@ import (
 	"github.com/replkv/replkv"
 )
 
-// stored is the content of the file: a JSON object whose last field, Sum, is the CRC-32C of the bytes before that field.
-// Release v0.1.0 skips the field, and writes the file without it.
+// stored is the content of the file: a JSON object whose last field, Sum, is the CRC-32C of the
+// bytes before that field. Release v0.1.0 skips the field, and writes the file without it.
 type stored struct {
 	Entries table
 	Members []replkv.Member // the store's members, for use before it is open
-	// Advertised is the last value of --initial-advertise-peer-urls. A different one means that the member has moved.
+	// Advertised is the last value of --initial-advertise-peer-urls. A different one means that the
+	// member has moved.
 	Advertised []string
 }
 

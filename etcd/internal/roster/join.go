@@ -12,11 +12,12 @@ import (
 	"github.com/replkv/replkv/internal/bridge"
 )
 
-// Join returns the ID and the token with which a new member at urls joins the cluster of others. It waits
-// until one of them answers.
+// Join returns the ID and the token with which a new member at urls joins the cluster of others. It
+// waits until one of them answers.
 //
-// A member that an operator has added gets its ID and the token from the cluster, because etcdctl prints
-// neither as a setting. Any other member keeps its own token, so it cannot join another cluster by accident.
+// A member that an operator has added gets its ID and the token from the cluster, because etcdctl
+// prints neither as a setting. Any other member keeps its own token, so it cannot join another
+// cluster by accident.
 func (r *Roster) Join(ctx context.Context, others []replkv.Member, urls endpoint.List, token string) (id, clusterToken string, err error) {
 	response, err := r.askAny(ctx, others, message{URLs: urls.Texts(), TokenHash: bridge.TokenHash(token)})
 	if err != nil {
@@ -46,7 +47,8 @@ func (r *Roster) Join(ctx context.Context, others []replkv.Member, urls endpoint
 	return id, token, nil
 }
 
-// endpoints returns etcdctl's flag for the members in a response, except one. It begins with a space.
+// endpoints returns etcdctl's flag for the members in a response, except one. It begins with a
+// space.
 func (m *message) endpoints(except string) string {
 	var urls []string
 	for _, member := range m.Members {
@@ -60,8 +62,9 @@ func (m *message) endpoints(except string) string {
 	return " --endpoints " + bridge.ShellWord(strings.Join(urls, ","))
 }
 
-// welcome answers a member that wants to join. The token's hash admits any number of members, so the response
-// has it only if the caller knows it already, or has the URLs of an added member that has not started.
+// welcome answers a member that wants to join. The token's hash admits any number of members, so
+// the response has it only if the caller knows it already, or has the URLs of an added member that
+// has not started.
 func (r *Roster) welcome(ctx context.Context, request message) (message, error) {
 	if err := r.current(ctx); err != nil { // the caller must find itself if it has just been added
 		return message{}, err

@@ -26,8 +26,8 @@ var (
 // The limits on a member's peer URLs keep the roster far below the size of a message.
 const mostURLs, mostURLBytes = 16, 300
 
-// Number returns a member's number in etcd's API. If the ID consists of 16 hexadecimal digits, the number is
-// their value.
+// Number returns a member's number in etcd's API. If the ID consists of 16 hexadecimal digits, the
+// number is their value.
 func Number(id string) uint64 {
 	if n, err := strconv.ParseUint(id, 16, 64); err == nil && len(id) == 16 {
 		return n
@@ -37,7 +37,8 @@ func Number(id string) uint64 {
 	return h.Sum64()
 }
 
-// List returns the store's members, ordered by ID. Before Attach, it returns those that the file has.
+// List returns the store's members, ordered by ID. Before Attach, it returns those that the file
+// has.
 func (r *Roster) List() (out []*pb.Member) {
 	for _, m := range r.members() {
 		out = append(out, r.describe(m))
@@ -66,7 +67,8 @@ func (r *Roster) ClientURLs(id string) []string {
 	return r.Entries[id].About.ClientURLs
 }
 
-// AwaitsVote reports whether this member has joined as a voter, and does not count for the quorum yet.
+// AwaitsVote reports whether this member has joined as a voter, and does not count for the quorum
+// yet.
 func (r *Roster) AwaitsVote() bool {
 	votes := slices.ContainsFunc(r.members(), func(m replkv.Member) bool { return m.ID == r.self.ID && !m.Nonvoter })
 	r.mu.Lock()
@@ -74,8 +76,8 @@ func (r *Roster) AwaitsVote() bool {
 	return r.Entries[r.self.ID].Peer.Voter && !votes
 }
 
-// parse checks the URLs of a request. etcdctl prints them in lines that operators paste into a shell, so
-// each must consist of nothing but a scheme and an address.
+// parse checks the URLs of a request. etcdctl prints them in lines that operators paste into a
+// shell, so each must consist of nothing but a scheme and an address.
 func (r *Roster) parse(texts []string) (endpoint.List, error) {
 	urls, err := endpoint.ParseList(texts)
 	if err != nil || len(urls) == 0 || len(urls) > mostURLs {
@@ -98,7 +100,8 @@ func (r *Roster) current(ctx context.Context) error {
 	return r.Refresh(ctx)
 }
 
-// change calls edit with the current members and the locked table, shares the result, and then calls finish.
+// change calls edit with the current members and the locked table, shares the result, and then
+// calls finish.
 func (r *Roster) change(ctx context.Context, edit func([]replkv.Member, table) error, finish func() error) error {
 	select {
 	case r.changing <- struct{}{}:
@@ -122,7 +125,8 @@ func (r *Roster) change(ctx context.Context, edit func([]replkv.Member, table) e
 	return finish()
 }
 
-// Add adds a member that has not started yet. The store knows a voter as a non-voter until it has caught up.
+// Add adds a member that has not started yet. The store knows a voter as a non-voter until it has
+// caught up.
 func (r *Roster) Add(ctx context.Context, peerURLs []string, learner bool) (*pb.Member, error) {
 	urls, err := r.parse(peerURLs)
 	if err != nil {
@@ -156,8 +160,8 @@ func (r *Roster) Add(ctx context.Context, peerURLs []string, learner bool) (*pb.
 	return r.describe(added), nil
 }
 
-// Update changes a member's peer URLs. The other members try them as soon as the old address fails, and the
-// member itself uses them from its next start.
+// Update changes a member's peer URLs. The other members try them as soon as the old address fails,
+// and the member itself uses them from its next start.
 func (r *Roster) Update(ctx context.Context, number uint64, peerURLs []string) error {
 	urls, err := r.parse(peerURLs)
 	if err != nil {
@@ -207,8 +211,8 @@ func (r *Roster) Share(ctx context.Context) {
 	}
 }
 
-// promote asks for the votes of added voters that are running. Each asks for itself. The leader asks, too,
-// for members whose release has no roster.
+// promote asks for the votes of added voters that are running. Each asks for itself. The leader
+// asks, too, for members whose release has no roster.
 func (r *Roster) promote(ctx context.Context) {
 	st, entries := r.db.Status(), r.copy()
 	for _, m := range st.Members {

@@ -1,10 +1,10 @@
-// Package roster keeps what etcd's API reports about members and the store does not know: names, peer URLs
-// and client URLs.
+// Package roster keeps what etcd's API reports about members and the store does not know: names,
+// peer URLs and client URLs.
 //
-// Every member has a copy in a file, and members merge their copies through the peer port. A change succeeds
-// once a majority of the voters has stored it, and a linearizable list asks a majority. The roster is not
-// stored under a key, because each start would then use up a revision, which etcd's clients would notice.
-// The store alone decides who is a member and who votes.
+// Every member has a copy in a file, and members merge their copies through the peer port. A change
+// succeeds once a majority of the voters has stored it, and a linearizable list asks a majority.
+// The roster is not stored under a key, because each start would then use up a revision, which
+// etcd's clients would notice. The store alone decides who is a member and who votes.
 package roster
 
 import (
@@ -36,7 +36,8 @@ const FileName = "roster.json"
 type Config struct {
 	Dir string
 	Log *slog.Logger
-	// Listen is one of this member's peer URLs. Its scheme is used for members whose URLs are unknown.
+	// Listen is one of this member's peer URLs. Its scheme is used for members whose URLs are
+	// unknown.
 	Listen endpoint.URL
 	// Dial connects to a member, with TLS if necessary.
 	Dial func(context.Context, endpoint.URL) (net.Conn, error)
@@ -45,7 +46,8 @@ type Config struct {
 	MaxLearners int    // 0: no limit
 	Name        string // of this member
 	RequireAdd  bool   // only members that an operator has added may join
-	// ClusterRequiresAdd reports whether that holds for those who ask this member. It is called only after Attach, and may be nil.
+	// ClusterRequiresAdd reports whether that holds for those who ask this member. It is called
+	// only after Attach, and may be nil.
 	ClusterRequiresAdd func(context.Context) (bool, error)
 }
 
@@ -73,8 +75,8 @@ type Roster struct {
 	replaced bool // this member was removed, and its entry waits for a new member with the same ID
 }
 
-// Load reads the roster of a directory, which need not exist. A damaged file counts as empty, because the
-// other members have the same content.
+// Load reads the roster of a directory, which need not exist. A damaged file counts as empty,
+// because the other members have the same content.
 func Load(cfg Config) (*Roster, error) {
 	r := &Roster{cfg: cfg, changing: make(chan struct{}, 1)}
 	b, err := os.ReadFile(r.path())
@@ -113,7 +115,8 @@ func freeID(members []replkv.Member, urls endpoint.List, token string) string {
 	return ID(urls, token)
 }
 
-// Guess records an entry of --initial-cluster. Anything that members or operators write replaces it.
+// Guess records an entry of --initial-cluster. Anything that members or operators write replaces
+// it.
 func (r *Roster) Guess(id, name string, urls endpoint.List) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -123,8 +126,8 @@ func (r *Roster) Guess(id, name string, urls endpoint.List) {
 	}
 }
 
-// Begin records the peer URLs of this member, whose ID is id, unless they are known already. advertised is the
-// value of --initial-advertise-peer-urls, or nil.
+// Begin records the peer URLs of this member, whose ID is id, unless they are known already.
+// advertised is the value of --initial-advertise-peer-urls, or nil.
 func (r *Roster) Begin(id string, urls, advertised endpoint.List) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -134,9 +137,9 @@ func (r *Roster) Begin(id string, urls, advertised endpoint.List) {
 	r.Advertised = advertised.Texts()
 }
 
-// Locate returns the peer URLs of this member at a later start, or nil if they are unknown. advertised replaces
-// them if it has changed since the last start. Otherwise the roster decides, so that an outdated flag does not
-// undo a MemberUpdate.
+// Locate returns the peer URLs of this member at a later start, or nil if they are unknown.
+// advertised replaces them if it has changed since the last start. Otherwise the roster decides, so
+// that an outdated flag does not undo a MemberUpdate.
 func (r *Roster) Locate(id string, advertised endpoint.List) endpoint.List {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -9,8 +9,9 @@ import (
 	"github.com/replkv/replkv/etcd/internal/endpoint"
 )
 
-// entry describes a member. Its two parts have separate versions, so that a member that announces its name
-// cannot undo an operator's change of its peer URLs. Version 0 is a guess from --initial-cluster.
+// entry describes a member. Its two parts have separate versions, so that a member that announces
+// its name cannot undo an operator's change of its peer URLs. Version 0 is a guess from
+// --initial-cluster.
 type entry struct {
 	Peer  peerPart
 	About aboutPart
@@ -49,7 +50,8 @@ func count(b bool) int {
 
 func (e entry) version() uint64 { return max(e.Peer.Version, e.About.Version) }
 
-// awaited reports whether MemberAdd has written the entry, and its member has not announced itself since.
+// awaited reports whether MemberAdd has written the entry, and its member has not announced itself
+// since.
 func (e entry) awaited() bool {
 	return e.About.Version > 0 && e.About.Name == "" && len(e.About.ClientURLs) == 0
 }
@@ -84,8 +86,8 @@ func (t table) next() (version uint64) {
 	return version + 1
 }
 
-// mostFormer limits the entries of IDs that are not members. Some must stay, because an entry is written
-// before its member is added.
+// mostFormer limits the entries of IDs that are not members. Some must stay, because an entry is
+// written before its member is added.
 const mostFormer = 100
 
 // prune deletes the oldest entries of IDs that are not members.
@@ -101,8 +103,8 @@ func isMember(members []replkv.Member, id string) bool {
 	return slices.ContainsFunc(members, func(m replkv.Member) bool { return m.ID == id })
 }
 
-// at returns the member that has one of the URLs, or "". The store's address of a member counts only until
-// its URLs are known, because MemberUpdate frees the old ones.
+// at returns the member that has one of the URLs, or "". The store's address of a member counts
+// only until its URLs are known, because MemberUpdate frees the old ones.
 func (t table) at(members []replkv.Member, urls endpoint.List) string {
 	for _, m := range members {
 		own := t[m.ID].urls()

@@ -1,5 +1,5 @@
-// Package wal finds out how far etcd's log goes. etcd's own reader would add its raft to every program that serves
-// the API.
+// Package wal finds out how far etcd's log goes. etcd's own reader would add its raft to every
+// program that serves the API.
 package wal
 
 import (
@@ -15,8 +15,9 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// A file is a sequence of frames: 8 bytes with the lengths of a record and of its padding, and then both. These are the
-// numbers of the fields in a record, and in the raft entry that one of the type entryRecord contains.
+// A file is a sequence of frames: 8 bytes with the lengths of a record and of its padding, and then
+// both. These are the numbers of the fields in a record, and in the raft entry that one of the type
+// entryRecord contains.
 const (
 	recordType, recordData = 1, 3
 	entryIndex, entryData  = 3, 4

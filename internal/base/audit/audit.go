@@ -1,10 +1,10 @@
-// Package audit logs who has done what. Each line has the attributes "audit", which is its Kind, and "by".
-// No line may contain a value or a password.
+// Package audit logs who has done what. Each line has the attributes "audit", which is its Kind,
+// and "by". No line may contain a value or a password.
 //
-// Holders of the secret appear as CN=operator, but could make a certificate with any name. replkv-etcd adds the attribute
-// user. For each caller, the same message is logged at most 30 times a minute, except for admin events and replkv's
-// backups. Callers without a verified certificate share one such limit. On the application's own server, failed handshakes
-// are not logged.
+// Holders of the secret appear as CN=operator, but could make a certificate with any name.
+// replkv-etcd adds the attribute user. For each caller, the same message is logged at most 30 times
+// a minute, except for admin events and replkv's backups. Callers without a verified certificate
+// share one such limit. On the application's own server, failed handshakes are not logged.
 package audit
 
 import (
@@ -32,8 +32,9 @@ const (
 // ManyKeys is how many keys a call must return to count as Bulk.
 const ManyKeys = 1000
 
-// Each caller gets perPeriod lines of each message in a period, so that one caller's flood does not hide another.
-// Callers without a verified certificate count as one, and so do all beyond mostBudgets.
+// Each caller gets perPeriod lines of each message in a period, so that one caller's flood does not
+// hide another. Callers without a verified certificate count as one, and so do all beyond
+// mostBudgets.
 const (
 	period      = time.Minute
 	perPeriod   = 30

@@ -49,7 +49,8 @@ func Certificate(ctx context.Context) *x509.Certificate {
 	return nil
 }
 
-// verifiedName returns the subject of the caller's certificate, or "" unless the server has verified it.
+// verifiedName returns the subject of the caller's certificate, or "" unless the server has
+// verified it.
 func verifiedName(ctx context.Context) string {
 	if p, ok := peer.FromContext(ctx); ok {
 		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok && len(info.State.VerifiedChains) > 0 {

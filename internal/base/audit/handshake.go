@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// Handshake records the error of a server's TLS handshake. It leaves out connections that only broke off, such as
-// the probes of a balancer.
+// Handshake records the error of a server's TLS handshake. It leaves out connections that only
+// broke off, such as the probes of a balancer.
 func (l *Log) Handshake(from net.Addr, err error) {
 	op, ok := errors.AsType[*net.OpError](err)
 	networkFailed := ok && op.Op != "remote error" && op.Op != "local error"

@@ -8,8 +8,9 @@ import (
 
 const droppedText = "lines of the log were dropped, because it was blocked"
 
-// Logger returns a logger that writes to log, but does not wait long for it. It returns log itself if that is such a
-// logger. Callers must not change a value after they have logged it, because it may be formatted later.
+// Logger returns a logger that writes to log, but does not wait long for it. It returns log itself
+// if that is such a logger. Callers must not change a value after they have logged it, because it
+// may be formatted later.
 func Logger(log *slog.Logger) *slog.Logger {
 	to := log.Handler()
 	if _, ok := to.(handler); ok {
@@ -22,8 +23,8 @@ func Logger(log *slog.Logger) *slog.Logger {
 	}}})
 }
 
-// Flush waits for the lines of a Logger, or of one that is derived from it: for at most 5 s, and at most 1 s for one line.
-// It ignores other loggers, and nil.
+// Flush waits for the lines of a Logger, or of one that is derived from it: for at most 5 s, and at
+// most 1 s for one line. It ignores other loggers, and nil.
 func Flush(log *slog.Logger) {
 	if log == nil {
 		return

@@ -1,7 +1,8 @@
 // Package backlog keeps a log that blocks, such as a full pipe, from stopping its callers.
 //
-// While the log keeps up, a line is written before its call returns, so even a crash loses none. Otherwise, lines wait
-// in memory, in their order. A goroutine exists only while there are lines to write.
+// While the log keeps up, a line is written before its call returns, so even a crash loses none.
+// Otherwise, lines wait in memory, in their order. A goroutine exists only while there are lines to
+// write.
 package backlog
 
 import (
@@ -10,9 +11,11 @@ import (
 )
 
 const (
-	// callTime is how long a call waits for its own line. It is small beside a heartbeat, because raft logs from its loop.
+	// callTime is how long a call waits for its own line. It is small beside a heartbeat, because
+	// raft logs from its loop.
 	callTime = 10 * time.Millisecond
-	// A log that has spent stuckTime on one line counts as blocked, and a flush does not wait for it.
+	// A log that has spent stuckTime on one line counts as blocked, and a flush does not wait for
+	// it.
 	stuckTime = time.Second
 	// flushTime limits a flush of a log that is slow, but works.
 	flushTime = 5 * time.Second

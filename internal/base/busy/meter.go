@@ -9,10 +9,12 @@ import (
 	"github.com/replkv/replkv/internal/base/wait"
 )
 
-// requestWaits is twice the number of times that a request and its answer wait for a processor if both processes are busy.
+// requestWaits is twice the number of times that a request and its answer wait for a processor if
+// both processes are busy.
 const requestWaits = 8
 
-// VoteTrips is how many allowances a vote needs, because each of its syncs may wait for a processor too.
+// VoteTrips is how many allowances a vote needs, because each of its syncs may wait for a processor
+// too.
 const VoteTrips = 2
 
 // allowance returns how much longer than usual to wait for a peer that is as busy as this process.
@@ -26,7 +28,8 @@ func allowance(latency, most time.Duration) time.Duration {
 // MeasureAllowance is like Meter.Allowance, for a caller that rarely needs it. It takes one sample.
 func MeasureAllowance(most time.Duration) time.Duration { return allowance(process.measure(), most) }
 
-// Meter knows a member's recent scheduling latencies. A nil Meter allows nothing. It is safe for concurrent use.
+// Meter knows a member's recent scheduling latencies. A nil Meter allows nothing. It is safe for
+// concurrent use.
 type Meter struct {
 	most, memory time.Duration
 	measure      func() time.Duration
@@ -42,14 +45,14 @@ type sample struct {
 	at      time.Time
 }
 
-// NewMeter returns a Meter that allows at most most, and forgets a sample after memory. measure replaces the real
-// measurement unless it is nil.
+// NewMeter returns a Meter that allows at most most, and forgets a sample after memory. measure
+// replaces the real measurement unless it is nil.
 func NewMeter(most, memory time.Duration, measure func() time.Duration) *Meter {
 	return &Meter{most: most, memory: memory, measure: measure}
 }
 
-// Sample pauses, and then measures the latency once. It returns that, or by how much the pause was too long if that is more.
-// One goroutine must call it in a loop.
+// Sample pauses, and then measures the latency once. It returns that, or by how much the pause was
+// too long if that is more. One goroutine must call it in a loop.
 func (m *Meter) Sample(ctx context.Context, pause time.Duration) (delay time.Duration, err error) {
 	due := time.Now().Add(pause)
 	m.sampling.Store(&due)
@@ -75,7 +78,8 @@ func (m *Meter) Sample(ctx context.Context, pause time.Duration) (delay time.Dur
 	return max(late, latency), nil
 }
 
-// Latency returns the longest recent latency. A sample that is overdue counts too, so that the start of a peak is noticed early.
+// Latency returns the longest recent latency. A sample that is overdue counts too, so that the
+// start of a peak is noticed early.
 func (m *Meter) Latency() (latency time.Duration) {
 	if due := m.sampling.Load(); due != nil {
 		latency = max(0, time.Since(*due))
@@ -96,7 +100,8 @@ func (m *Meter) Now() bool {
 	return m.Latency() >= longLatency
 }
 
-// Allowance returns how much longer than usual to wait for a peer. It is 0 unless the process is busy.
+// Allowance returns how much longer than usual to wait for a peer. It is 0 unless the process is
+// busy.
 func (m *Meter) Allowance() time.Duration {
 	if m == nil {
 		return 0
@@ -104,13 +109,14 @@ func (m *Meter) Allowance() time.Duration {
 	return allowance(m.Latency(), m.most)
 }
 
-// Allow adds the allowance to the time that a peer has for an answer. It is not for a limit that a user has set, or on
-// which a guarantee depends.
+// Allow adds the allowance to the time that a peer has for an answer. It is not for a limit that a
+// user has set, or on which a guarantee depends.
 func (m *Meter) Allow(timeout time.Duration) time.Duration { return timeout + m.Allowance() }
 
-// WithTimeout returns a context that ends after timeout and the allowance for some round trips. It reads the allowance when
-// the time is up, so it also covers a peak that begins meanwhile. Its cause is then context.DeadlineExceeded, but its
-// error may be context.Canceled, and its Deadline is the latest possible one.
+// WithTimeout returns a context that ends after timeout and the allowance for some round trips. It
+// reads the allowance when the time is up, so it also covers a peak that begins meanwhile. Its
+// cause is then context.DeadlineExceeded, but its error may be context.Canceled, and its Deadline
+// is the latest possible one.
 //
 // A request that must connect first gets three allowances.
 func (m *Meter) WithTimeout(ctx context.Context, timeout time.Duration, trips int) (context.Context, context.CancelFunc) {

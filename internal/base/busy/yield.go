@@ -1,8 +1,9 @@
 // Package busy adapts a store to an application that keeps all processors busy.
 //
-// The scheduling latency is how long a goroutine waits for a processor after it has yielded, or after the network or the disk has woken
-// it. In an idle process, that is microseconds. Each goroutine that computes adds 10 to 20 ms, divided by the number of
-// processors. docs/internals/busy.md has the rules that follow.
+// The scheduling latency is how long a goroutine waits for a processor after it has yielded, or
+// after the network or the disk has woken it. In an idle process, that is microseconds. Each
+// goroutine that computes adds 10 to 20 ms, divided by the number of processors.
+// docs/internals/busy.md has the rules that follow.
 package busy
 
 import (
@@ -12,9 +13,11 @@ import (
 )
 
 const (
-	// longLatency is the time slice of Go's scheduler. If the latency is this long, another goroutine has used up its slice.
+	// longLatency is the time slice of Go's scheduler. If the latency is this long, another
+	// goroutine has used up its slice.
 	longLatency = 10 * time.Millisecond
-	// A peak ends with shortSamples samples in a row of less than half of longLatency. A single one may be luck.
+	// A peak ends with shortSamples samples in a row of less than half of longLatency. A single one
+	// may be luck.
 	shortSamples = 4
 	// unaskedSamples ends the observation of a peak in which no store is interested any more.
 	unaskedSamples = 64
@@ -31,14 +34,16 @@ func yieldTimed() time.Duration {
 	return time.Since(began)
 }
 
-// Now reports whether the latency is long at this moment. It may choose between two correct ways, but never decides a verdict.
+// Now reports whether the latency is long at this moment. It may choose between two correct ways,
+// but never decides a verdict.
 func Now() bool { return process.busy() }
 
 // Yield lets other goroutines run, unless the latency is long.
 func Yield() { process.yield() }
 
-// Gather yields while count grows, so that callers who have just received their results can join the next batch.
-// Independent callers never stop arriving, so it waits for at most gatherTime and one yield.
+// Gather yields while count grows, so that callers who have just received their results can join
+// the next batch. Independent callers never stop arriving, so it waits for at most gatherTime and
+// one yield.
 func Gather(count func() int) { process.gather(count) }
 
 // scheduler knows whether yielding is cheap.
@@ -71,7 +76,8 @@ func (s *scheduler) measure() time.Duration {
 	return latency
 }
 
-// observe yields until the peak is over, so that no call has to wait for a latency to find that out.
+// observe yields until the peak is over, so that no call has to wait for a latency to find that
+// out.
 func (s *scheduler) observe() {
 	defer s.peak.Store(nil)
 	for short, unasked := 0, 0; short < shortSamples && unasked < unaskedSamples; {

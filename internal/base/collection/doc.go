@@ -1,2 +1,3 @@
-// Package collection limits the memory that large collections take. It sorts rows on disk, and shrinks maps and slices.
+// Package collection limits the memory that large collections take. It sorts rows on disk, and
+// shrinks maps and slices.
 package collection

@@ -3,8 +3,8 @@ package collection
 import "maps"
 
 // This file replaces maps and slices that are much larger than their contents. A Go map never
-// shrinks, and clearing it or ranging over it takes time in proportion to the most entries that it has
-// ever had. One large operation would otherwise slow down all later ones.
+// shrinks, and clearing it or ranging over it takes time in proportion to the most entries that it
+// has ever had. One large operation would otherwise slow down all later ones.
 
 const (
 	// small is the size up to which the unused room costs less than a new allocation.
@@ -12,7 +12,8 @@ const (
 	// slack is how many times larger than its contents a map or slice may be. Copying the contents
 	// therefore costs a fraction of what the removals before it did.
 	slack = 8
-	// huge is the size above which ClearMap does not keep a map, because the next round may be far away.
+	// huge is the size above which ClearMap does not keep a map, because the next round may be far
+	// away.
 	huge = 16 << 10
 )
 
@@ -25,7 +26,8 @@ func (p *Peak) oversized(n int) bool {
 	return *p > small && int(*p) > slack*n
 }
 
-// ShrinkMap returns m, or a smaller copy if most of its entries are gone. Call it between changes to m.
+// ShrinkMap returns m, or a smaller copy if most of its entries are gone. Call it between changes
+// to m.
 func ShrinkMap[K comparable, V any](m map[K]V, p *Peak) map[K]V {
 	if !p.oversized(len(m)) {
 		return m
@@ -36,8 +38,8 @@ func ShrinkMap[K comparable, V any](m map[K]V, p *Peak) map[K]V {
 	return smaller
 }
 
-// ClearMap returns an empty map for the next round of work. It reuses m unless the last round needed only
-// a small part of it.
+// ClearMap returns an empty map for the next round of work. It reuses m unless the last round
+// needed only a small part of it.
 func ClearMap[K comparable, V any](m map[K]V, p *Peak) map[K]V {
 	if p.oversized(len(m)) || len(m) > huge {
 		*p = 0

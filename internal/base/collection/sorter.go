@@ -18,11 +18,11 @@ type File interface {
 	io.ReaderAt
 }
 
-// Sorter sorts more rows than fit into memory. Whenever its memory is full, it appends the rows to its file as a
-// sorted run.
+// Sorter sorts more rows than fit into memory. Whenever its memory is full, it appends the rows to
+// its file as a sorted run.
 //
-// A run is a series of blocks, each of which is a gzip stream of whole rows. The checksum of a block is
-// verified before any of its rows is used.
+// A run is a series of blocks, each of which is a gzip stream of whole rows. The checksum of a
+// block is verified before any of its rows is used.
 type Sorter struct {
 	File     File // must be empty; the caller closes and deletes it afterwards
 	Memory   int  // approximate limit in bytes
@@ -90,8 +90,8 @@ func cutField(b []byte) (field, rest []byte) {
 	return b[n:][:size:size], b[n:][size:]
 }
 
-// Each calls fn with all rows in the order of their keys. fn may keep its arguments. Each holds one block
-// of each run in memory.
+// Each calls fn with all rows in the order of their keys. fn may keep its arguments. Each holds one
+// block of each run in memory.
 func (s *Sorter) Each(fn func(key, value []byte) error) error {
 	if err := s.spill(); err != nil {
 		return err

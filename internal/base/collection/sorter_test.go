@@ -27,7 +27,8 @@ func fill(t *testing.T, s *Sorter, rows, valueBytes int) {
 	}
 }
 
-// read returns the number of rows. It checks them after Each has returned, because callers may keep them.
+// read returns the number of rows. It checks them after Each has returned, because callers may keep
+// them.
 func read(t *testing.T, s *Sorter, valueBytes int) (int, error) {
 	t.Helper()
 	var got []row
@@ -68,8 +69,8 @@ func TestSorter(t *testing.T) {
 	}
 }
 
-// TestSorterDamage changes each byte of the file, and cuts the file at each byte. Only a change to a byte
-// without meaning, such as the time in gzip's header, may go unreported.
+// TestSorterDamage changes each byte of the file, and cuts the file at each byte. Only a change to
+// a byte without meaning, such as the time in gzip's header, may go unreported.
 func TestSorterDamage(t *testing.T) {
 	const rows = 8
 	for _, compress := range []bool{false, true} {

@@ -7,9 +7,10 @@ const (
 	tableShards = 64
 )
 
-// Table maps integer keys to values, and numbers its rows from 0 to Len()-1. It is for millions of small values: a row
-// takes 5 to 11 bytes besides its key and value, the table shrinks with its contents, and no call copies more than a
-// small part of it. If V has no pointers, the garbage collector does not look at the rows.
+// Table maps integer keys to values, and numbers its rows from 0 to Len()-1. It is for millions of
+// small values: a row takes 5 to 11 bytes besides its key and value, the table shrinks with its
+// contents, and no call copies more than a small part of it. If V has no pointers, the garbage
+// collector does not look at the rows.
 //
 // The order of the rows depends only on the calls. The zero value is an empty table.
 type Table[K ~int64, V any] struct {
@@ -48,7 +49,8 @@ func (t *Table[K, V]) home(key K) (*tableShard, int) {
 	return s, int(hash>>33) & (len(s.slots) - 1)
 }
 
-// slot returns the slot that refers to key, or the free one that would. at is negative if the shard has no slots.
+// slot returns the slot that refers to key, or the free one that would. at is negative if the shard
+// has no slots.
 func (t *Table[K, V]) slot(key K) (s *tableShard, at int) {
 	if s, at = t.home(key); len(s.slots) == 0 {
 		return s, -1

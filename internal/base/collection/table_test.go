@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// TestTable compares a table with a map, while both grow beyond several chunks and shrink to nothing.
+// TestTable compares a table with a map, while both grow beyond several chunks and shrink to
+// nothing.
 func TestTable(t *testing.T) {
 	var table Table[int64, int]
 	want, random := map[int64]int{}, rand.New(rand.NewPCG(1, 2))

@@ -1,6 +1,7 @@
-// Package dial opens TCP connections to members, whose names may resolve slowly, to stale addresses,
-// or to several addresses of which only one is right. reason.go finds out why a connection has failed,
-// listen.go waits for a machine's own address, mount.go checks the servers that accept connections, and systemd.go sends to the service manager.
+// Package dial opens TCP connections to members, whose names may resolve slowly, to stale
+// addresses, or to several addresses of which only one is right. reason.go finds out why a
+// connection has failed, listen.go waits for a machine's own address, mount.go checks the servers
+// that accept connections, and systemd.go sends to the service manager.
 package dial
 
 import (
@@ -15,8 +16,9 @@ import (
 )
 
 const (
-	// tcpUserTimeout is how long sent data may remain unacknowledged before TCP closes the connection.
-	// Together with keep-alive probes on idle connections, it detects peers that have disappeared.
+	// tcpUserTimeout is how long sent data may remain unacknowledged before TCP closes the
+	// connection. Together with keep-alive probes on idle connections, it detects peers that have
+	// disappeared.
 	tcpUserTimeout = 10 * time.Second
 	// headStart is how long an address has to itself before the next one is tried too.
 	headStart = 300 * time.Millisecond

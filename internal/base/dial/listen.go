@@ -11,8 +11,8 @@ import (
 	"github.com/replkv/replkv/internal/base/wait"
 )
 
-// MayComeLate reports whether listening has failed for a reason that often passes soon after a machine has started: it
-// does not have the address yet, or cannot look up its name.
+// MayComeLate reports whether listening has failed for a reason that often passes soon after a
+// machine has started: it does not have the address yet, or cannot look up its name.
 func MayComeLate(err error) bool {
 	_, lookUp := errors.AsType[*net.DNSError](err)
 	return lookUp || LacksAddress(err)
@@ -27,7 +27,8 @@ func LacksAddress(err error) bool {
 // listenEvery is the pause between two attempts to listen.
 const listenEvery = 250 * time.Millisecond
 
-// Late is a listener for an address that the machine does not have yet. Accept keeps trying to listen.
+// Late is a listener for an address that the machine does not have yet. Accept keeps trying to
+// listen.
 type Late struct {
 	addr   string
 	listen func(ctx context.Context, network, addr string) (net.Listener, error)

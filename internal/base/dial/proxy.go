@@ -5,7 +5,8 @@ import (
 	"net/url"
 )
 
-// Proxy returns the host and port of the proxy through which gRPC connects to an address because of HTTPS_PROXY, or "".
+// Proxy returns the host and port of the proxy through which gRPC connects to an address because of
+// HTTPS_PROXY, or "".
 func Proxy(addr string) string {
 	proxy, err := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: addr}})
 	if err != nil || proxy == nil {

@@ -8,8 +8,8 @@ import (
 	"github.com/replkv/replkv/internal/base/secret"
 )
 
-// gRPC reports why a connection has failed only as text. This is the one file that reads such text, so that all
-// other code can decide by a Kind.
+// gRPC reports why a connection has failed only as text. This is the one file that reads such text,
+// so that all other code can decide by a Kind.
 
 // Kind is the kind of a failure.
 type Kind uint8
@@ -29,7 +29,8 @@ const (
 	OtherEnvironment        // the cluster's name does not stand for the caller, as the server resolves it
 )
 
-// Refuses reports whether one side does not accept the other's certificate. Other alerts of TLS may pass.
+// Refuses reports whether one side does not accept the other's certificate. Other alerts of TLS may
+// pass.
 func (r Reason) Refuses() bool {
 	return r.Kind == OtherSecret || r.Kind == NoSecret || r.Kind == BadCertificate || (r.Kind == RefusedCertificate && strings.Contains(r.Text, "certificate"))
 }
@@ -39,10 +40,12 @@ func (r Reason) MayBeCredential() bool {
 	return r.Kind == Closed || r.Kind == RefusedCertificate || r.Kind == OtherSecret
 }
 
-// MayBeProxy reports whether a proxy on the way can be the cause. The other kinds show that the server has been reached.
+// MayBeProxy reports whether a proxy on the way can be the cause. The other kinds show that the
+// server has been reached.
 func (k Kind) MayBeProxy() bool { return k == Other || k == NoAnswer }
 
-// EnvironmentsDiffer is part of the error with which a member refuses a replica that its name does not stand for.
+// EnvironmentsDiffer is part of the error with which a member refuses a replica that its name does
+// not stand for.
 const EnvironmentsDiffer = "that replica may belong to another environment"
 
 // LineagesDiffer is part of the error with which members of different lineages refuse each other.
@@ -63,7 +66,8 @@ func ReasonOf(err error) Reason {
 }
 
 var (
-	// connection matches the error of a failed connection. Its group is the cause, in a quoted string.
+	// connection matches the error of a failed connection. Its group is the cause, in a quoted
+	// string.
 	connection = regexp.MustCompile(`^.*connection error: desc = "(?:transport: )?(?:Error while dialing: |authentication handshake failed: )?(.*)"$`)
 	call       = regexp.MustCompile(`^.*rpc error: code = \w+ desc = `)
 	wrapping   = regexp.MustCompile(`rpc error: code = \w+ desc = |connection error: desc = "(?:transport: )?(?:Error while dialing: |authentication handshake failed: )?(.*)"`)
@@ -73,25 +77,29 @@ var (
 	closed = regexp.MustCompile(`server preface|broken pipe|connection reset|forcibly closed|connection was aborted`) // the last two on Windows
 )
 
-// brokenOff matches gRPC's errors for a stream that was reset or cut short, and for a proxy's own page about a failure. A
-// page with another status, such as 400 for a missing certificate, is a refusal.
+// brokenOff matches gRPC's errors for a stream that was reset or cut short, and for a proxy's own
+// page about a failure. A page with another status, such as 400 for a missing certificate, is a
+// refusal.
 var brokenOff = regexp.MustCompile(`^stream terminated by RST_STREAM|^server closed the stream without sending trailers|unexpected EOF$|` +
 	`unexpected HTTP status code received from server: (?:408|5\d\d)`)
 
-// BrokenOff reports whether the message of a gRPC status says that something on the way has ended the call.
+// BrokenOff reports whether the message of a gRPC status says that something on the way has ended
+// the call.
 func BrokenOff(message string) bool { return brokenOff.MatchString(message) }
 
 // Cause removes what gRPC adds around the cause of a failed connection. It keeps the address that
 // was dialed, and leaves other errors alone.
 func Cause(text string) string { return connection.ReplaceAllString(text, "$1") }
 
-// Plain returns the text of an error for the log. It removes gRPC's wrapping, and keeps what the callers have added.
+// Plain returns the text of an error for the log. It removes gRPC's wrapping, and keeps what the
+// callers have added.
 func Plain(err error) string { return wrapping.ReplaceAllString(fmt.Sprint(err), "$1") }
 
 // PlainCause is like Plain, but also removes what the callers have added before gRPC's error.
 func PlainCause(err error) string { return call.ReplaceAllString(Cause(fmt.Sprint(err)), "") }
 
-// ParseReason is like ReasonOf, for an error that is only known as text, such as one in a member's status.
+// ParseReason is like ReasonOf, for an error that is only known as text, such as one in a member's
+// status.
 func ParseReason(text string) Reason {
 	text = dialing.ReplaceAllString(call.ReplaceAllString(Cause(text), ""), "")
 	has := func(part string) bool { return strings.Contains(text, part) }

@@ -7,8 +7,8 @@ import (
 
 const notifyTimeout = 5 * time.Second
 
-// NotifySystemd reports a state such as READY=1 to systemd. socket is the value of NOTIFY_SOCKET, which is empty
-// unless the unit has Type=notify.
+// NotifySystemd reports a state such as READY=1 to systemd. socket is the value of NOTIFY_SOCKET,
+// which is empty unless the unit has Type=notify.
 func NotifySystemd(socket, state string) error {
 	if socket == "" {
 		return nil

@@ -9,7 +9,8 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-// TLS is like credentials.NewTLS, for a client that needs to know whether its certificate was refused.
+// TLS is like credentials.NewTLS, for a client that needs to know whether its certificate was
+// refused.
 func TLS(cfg *tls.Config) credentials.TransportCredentials { return alerting{credentials.NewTLS(cfg)} }
 
 type alerting struct {
@@ -28,8 +29,9 @@ func (a alerting) ClientHandshake(ctx context.Context, authority string, raw net
 	return &alertConn{Conn: conn}, auth, nil
 }
 
-// alertConn leaves it to the first read to report that a new connection has failed. With TLS 1.3, the server's alert arrives
-// after the client's handshake. gRPC would otherwise often report a broken pipe, which looks like a server that has stopped.
+// alertConn leaves it to the first read to report that a new connection has failed. With TLS 1.3,
+// the server's alert arrives after the client's handshake. gRPC would otherwise often report a
+// broken pipe, which looks like a server that has stopped.
 type alertConn struct {
 	net.Conn
 	accepted atomic.Bool

@@ -68,8 +68,8 @@ func (b *Board) Report(what string, err error) {
 	}
 }
 
-// ReportWait is like Report, for work that waits for other members to start. Such a wait is normal, so it gets a warning only
-// once it has lasted for a minute. why is nil when the wait is over.
+// ReportWait is like Report, for work that waits for other members to start. Such a wait is normal,
+// so it gets a warning only once it has lasted for a minute. why is nil when the wait is over.
 func (b *Board) ReportWait(what string, why error) {
 	switch w, news := b.record(what, why); {
 	case !news || why == nil:

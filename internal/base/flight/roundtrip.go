@@ -13,10 +13,11 @@ const (
 )
 
 // RoundTrip estimates the network's round trip to one member, from requests that need no disk. The
-// shortest of the recent ones come closest, because the others have also waited for a processor or in a
-// queue. The zero value is ready to use, and it is safe for concurrent use.
+// shortest of the recent ones come closest, because the others have also waited for a processor or
+// in a queue. The zero value is ready to use, and it is safe for concurrent use.
 //
-// The estimate does not use the latency of writes, because that would make a slow disk look like a long link.
+// The estimate does not use the latency of writes, because that would make a slow disk look like a
+// long link.
 type RoundTrip struct {
 	mu                sync.Mutex // guards the fields below
 	current, previous period
@@ -45,8 +46,9 @@ func twoShortest(all []time.Duration) []time.Duration {
 	return all[:min(len(all), 2)]
 }
 
-// Get returns the estimate, or 0 before the second sample. It is as far below the shortest sample as
-// the next one is above. On a busy machine all samples are long, but unlike on a long link, they differ.
+// Get returns the estimate, or 0 before the second sample. It is as far below the shortest sample
+// as the next one is above. On a busy machine all samples are long, but unlike on a long link, they
+// differ.
 func (r *RoundTrip) Get() time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -1,8 +1,8 @@
 // Package flight decides how many batches, entries or appends may be on their way at the same time.
 //
-// Each of them has a fixed cost, so few large ones are cheapest. But while one travels, no processor
-// and no disk works on it, and waiting for it only adds a round trip to the next. So the number follows
-// the ratio of the time in the network to the time that is spent on work.
+// Each of them has a fixed cost, so few large ones are cheapest. But while one travels, no
+// processor and no disk works on it, and waiting for it only adds a round trip to the next. So the
+// number follows the ratio of the time in the network to the time that is spent on work.
 package flight
 
 import (
@@ -16,29 +16,32 @@ const (
 	// MaxExtra is the most flights that a window allows beyond its base. A write then waits for a
 	// thirty-second of a round trip on average.
 	MaxExtra = 16
-	// No flight beyond the base begins while MaxBytes are in flight. It is gRPC's window between members.
+	// No flight beyond the base begins while MaxBytes are in flight. It is gRPC's window between
+	// members.
 	MaxBytes = 4 << 20
 	// FirstBytes takes the place of MaxBytes until the link has shown that it carries more.
 	// A long link may have little bandwidth, and messages that share it would all run out of time.
 	FirstBytes = 1 << 20
-	// Flights of largeFlight bytes gain nothing by waiting for more contents, and their work is spread over
-	// several stages that run at the same time. So largeFactor times as many are allowed beyond the base.
-	// MaxBytes keeps them below MaxExtra.
+	// Flights of largeFlight bytes gain nothing by waiting for more contents, and their work is
+	// spread over several stages that run at the same time. So largeFactor times as many are
+	// allowed beyond the base. MaxBytes keeps them below MaxExtra.
 	largeFlight = MaxBytes / MaxExtra
 	largeFactor = 3
 	// leastWork keeps the window at its base in a local network, however fast the disks are.
 	leastWork = time.Millisecond
 )
 
-// Window counts what is in flight. It allows Base flights without a network, and more the longer the
-// round trip is. If they begin to wait for each other, their work takes longer, and the window shrinks.
+// Window counts what is in flight. It allows Base flights without a network, and more the longer
+// the round trip is. If they begin to wait for each other, their work takes longer, and the window
+// shrinks.
 //
 // A Window is not safe for concurrent use.
 type Window struct {
 	// Base is the number of flights that are always allowed.
 	Base int
 	// Bytes takes the place of MaxBytes if it is lower and not 0.
-	// A member's batches get a sixteenth of MaxInFlightBytes, because the leader's queue must hold those of all members.
+	// A member's batches get a sixteenth of MaxInFlightBytes, because the leader's queue must hold
+	// those of all members.
 	Bytes int64
 	// Wake is called on a goroutine of its own when a flight that Due has held back is due.
 	Wake func()
@@ -61,7 +64,8 @@ type Flight struct {
 	bytes int
 }
 
-// beyondBase returns how many further flights are allowed. Nothing works on one that waits for a processor either.
+// beyondBase returns how many further flights are allowed. Nothing works on one that waits for a
+// processor either.
 func (w *Window) beyondBase() int {
 	if w.Busy.Now() {
 		return MaxExtra
@@ -85,9 +89,10 @@ func (w *Window) Room() bool {
 		(w.bytes < FirstBytes || float64(w.bytes) < FirstBytes+2*w.recent(time.Now()))
 }
 
-// Due reports whether a flight that is not full has waited long enough for more contents. This spreads
-// the flights over the round trip. Otherwise a burst would fill the window, and whatever comes next would
-// wait for nearly a whole round trip. Due is true unless the window is wide and its base is in use.
+// Due reports whether a flight that is not full has waited long enough for more contents. This
+// spreads the flights over the round trip. Otherwise a burst would fill the window, and whatever
+// comes next would wait for nearly a whole round trip. Due is true unless the window is wide and
+// its base is in use.
 func (w *Window) Due() bool {
 	if !w.Wide() || w.flights < w.Base {
 		return true
@@ -110,8 +115,8 @@ func (w *Window) Begin(bytes int) Flight {
 	now := time.Now()
 	w.flights++
 	w.bytes += bytes
-	// A late flight lets the next one be as much earlier, up to one gap. So flights that another window
-	// has already spread out pass without waiting again.
+	// A late flight lets the next one be as much earlier, up to one gap. So flights that another
+	// window has already spread out pass without waiting again.
 	gap := w.latency / time.Duration(w.beyondBase()+1)
 	w.due = now.Add(gap - min(max(now.Sub(w.due), 0), gap))
 	return Flight{now, bytes}
@@ -128,7 +133,8 @@ func (w *Window) End(f Flight, network time.Duration) {
 	w.Cancel(f)
 	now := time.Now()
 	w.landed, w.landedAt = w.recent(now)+float64(f.bytes), now
-	// The latency falls faster than it rises, so that a single pause narrows the window only briefly.
+	// The latency falls faster than it rises, so that a single pause narrows the window only
+	// briefly.
 	switch took := now.Sub(f.began); {
 	case w.latency == 0:
 		w.latency = took
@@ -137,7 +143,8 @@ func (w *Window) End(f Flight, network time.Duration) {
 	default:
 		w.latency += (took - w.latency) / 8
 	}
-	// network/work flights would just keep the workers busy. Twice as many make up for uneven arrivals.
+	// network/work flights would just keep the workers busy. Twice as many make up for uneven
+	// arrivals.
 	network = min(network, w.latency)
 	w.extra = int(min(2*network/max(w.latency-network, leastWork), MaxExtra))
 }

@@ -1,5 +1,5 @@
-// Package hidden lets a public struct carry a field that only replkv's own packages can reach, so that the field does
-// not become API.
+// Package hidden lets a public struct carry a field that only replkv's own packages can reach, so
+// that the field does not become API.
 package hidden
 
 // Field holds a value. A struct embeds it under an alias that is not exported.

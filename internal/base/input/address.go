@@ -14,8 +14,9 @@ import (
 
 var spacedEquals = regexp.MustCompile(`[ \t\p{Zs}]*=[ \t\p{Zs}]*`)
 
-// List splits a list whose entries contain no spaces. Commas, semicolons, spaces and line ends separate
-// them. The entries may be quoted, and the list may be in brackets. A blank text is an empty list.
+// List splits a list whose entries contain no spaces. Commas, semicolons, spaces and line ends
+// separate them. The entries may be quoted, and the list may be in brackets. A blank text is an
+// empty list.
 func List(text string) ([]string, error) {
 	inner := Bare(text)
 	if strings.HasPrefix(inner, "[") && strings.HasSuffix(inner, "]") && !isIP(inner[1:len(inner)-1]) {
@@ -43,8 +44,9 @@ var (
 	digits    = regexp.MustCompile(`^[0-9]+$`)
 )
 
-// Addr returns an address in the form host:port, with the host in lower case. The host may be empty. The
-// address may be written as a URL without a path, and HasTLSScheme then reports whether it asks for TLS.
+// Addr returns an address in the form host:port, with the host in lower case. The host may be
+// empty. The address may be written as a URL without a path, and HasTLSScheme then reports whether
+// it asks for TLS.
 func Addr(text string) (string, error) {
 	addr := Bare(text)
 	if login.MatchString(addr) {

@@ -9,7 +9,8 @@ import (
 
 var leadingZeros = regexp.MustCompile(`^([+-]?)(?:0_?)+(\d)`)
 
-// Integer reads a whole number. Leading zeros do not make it octal, but the prefixes 0x, 0o and 0b select a base.
+// Integer reads a whole number. Leading zeros do not make it octal, but the prefixes 0x, 0o and 0b
+// select a base.
 func Integer(text string) (int64, error) {
 	n, err := strconv.ParseInt(leadingZeros.ReplaceAllString(strings.TrimSpace(text), "$1$2"), 0, 64)
 	switch {
@@ -26,7 +27,8 @@ var errTooLarge = errors.New("the value is too large")
 // ErrNegative is the error of a flag for which a negative value has no meaning.
 var ErrNegative = errors.New("the value must not be negative")
 
-// CountFlag is a flag whose value is read by Integer, and must not be negative. It works with packages flag and pflag.
+// CountFlag is a flag whose value is read by Integer, and must not be negative. It works with
+// packages flag and pflag.
 type CountFlag[T int | int64] struct{ value *T }
 
 // Count returns a flag that sets *p, which gets a default value.

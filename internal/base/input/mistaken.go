@@ -21,7 +21,8 @@ var (
 		`[a-z][a-z0-9+.-]+://.+`,
 		`(file|env|vault|arn):.+`,
 	}, "|") + `)$`)
-	// A name is short, or has words in one case. List joins two texts in base64 if a space follows the padding.
+	// A name is short, or has words in one case. List joins two texts in base64 if a space follows
+	// the padding.
 	assignment = regexp.MustCompile(`^([A-Za-z_][\w.-]{0,21}=[^=]|[A-Z][A-Z0-9]*(_+[A-Z0-9]+)+=|[a-z][a-z0-9]*([_.-][a-z0-9]+)+=[^=])`)
 	filePath   = regexp.MustCompile(`^((~|\.\.?|\$\w+|%\w|@)/[\w./-]+|[A-Za-z]:\\[\w.\\-]+|/[\w./-]*\.[\w./-]+)$`)
 	// Base64 may begin with a slash, but then has capitals.
@@ -44,8 +45,8 @@ func mistake(entry string) string {
 	return ""
 }
 
-// WarnOfSecrets logs the entries of a cluster's secret that are paths or placeholders. They must still be accepted,
-// because a cluster may depend on them. No warning shows any of the text.
+// WarnOfSecrets logs the entries of a cluster's secret that are paths or placeholders. They must
+// still be accepted, because a cluster may depend on them. No warning shows any of the text.
 func WarnOfSecrets(log *slog.Logger, text string) {
 	entries, _ := Secrets(text) // the caller has parsed it
 	warnOf(log, entries, "secret", "or members and clients lose contact", "replace-the-secret")

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// expandHome replaces ~ or ~name at the beginning of a path. A shell does not do so after --flag=, and
-// neither does systemd.
+// expandHome replaces ~ or ~name at the beginning of a path. A shell does not do so after --flag=,
+// and neither does systemd.
 func expandHome(path string) (string, error) {
 	rest, ok := strings.CutPrefix(path, "~")
 	if !ok {
@@ -29,8 +29,8 @@ func expandHome(path string) (string, error) {
 	return filepath.Join(home, rest), nil
 }
 
-// File returns the path of a file to read. ~ stands for the home directory, unless the file exists as
-// written.
+// File returns the path of a file to read. ~ stands for the home directory, unless the file exists
+// as written.
 func File(path string) string {
 	if _, err := os.Stat(path); err != nil {
 		if expanded, err := expandHome(path); err == nil {
@@ -54,8 +54,8 @@ func ReadFile(path string) (string, error) {
 }
 
 // DataDir returns the path of a member's directory. literal is the text before quotes, comments and
-// variables were interpreted. If a member has its data under that name, DataDir returns an error, because
-// the member would otherwise start again with an empty store.
+// variables were interpreted. If a member has its data under that name, DataDir returns an error,
+// because the member would otherwise start again with an empty store.
 func DataDir(path, literal string) (string, error) {
 	dir, err := expandHome(path)
 	if old, missing := os.Stat(filepath.Join(literal, "identity")); missing == nil && literal != "" {

@@ -22,9 +22,10 @@ var (
 	escapedEnd = strings.NewReplacer(`\r`, "", `\n`, "\n")
 )
 
-// Blocks returns the objects in a file in PEM or DER, or in either of them encoded as base64. Unlike
-// encoding/pem, it never skips a damaged block. It accepts blocks that are indented, that were joined
-// without a line end, or whose line ends have become spaces or \n. It skips blocks in comments.
+// Blocks returns the objects in a file in PEM or DER, or in either of them encoded as base64.
+// Unlike encoding/pem, it never skips a damaged block. It accepts blocks that are indented, that
+// were joined without a line end, or whose line ends have become spaces or \n. It skips blocks in
+// comments.
 func Blocks(raw []byte) ([]Block, error) {
 	if blocks := derBlocks(raw); blocks != nil {
 		return blocks, nil

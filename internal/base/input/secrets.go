@@ -2,8 +2,8 @@ package input
 
 import "strings"
 
-// Secrets returns the entries of a list of secrets or keys, which commas, spaces or line ends separate. Comments begin
-// with #. Errors never quote the text.
+// Secrets returns the entries of a list of secrets or keys, which commas, spaces or line ends
+// separate. Comments begin with #. Errors never quote the text.
 func Secrets(text string) (secrets []string, err error) {
 	if text, err = Text([]byte(text)); err != nil {
 		return nil, err

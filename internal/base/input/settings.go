@@ -15,8 +15,8 @@ import (
 type Setting struct {
 	Key   string // in lower case, with hyphens
 	Value string
-	// Literal is the value if only double quotes have a meaning. A member's directory or token may have
-	// been created with it.
+	// Literal is the value if only double quotes have a meaning. A member's directory or token may
+	// have been created with it.
 	Literal string
 	Alone   bool // the line has only a key, as suits a switch
 }
@@ -31,8 +31,9 @@ var (
 	windowsPath     = regexp.MustCompile(`^([A-Za-z]:|\.\.?|~)\\[^\\]`)
 )
 
-// ParseSetting reads a line of the form key = value. The key is "" for a comment or an empty line. As in a
-// shell, variables are expanded except between single quotes. Errors do not quote the value.
+// ParseSetting reads a line of the form key = value. The key is "" for a comment or an empty line.
+// As in a shell, variables are expanded except between single quotes. Errors do not quote the
+// value.
 func ParseSetting(line string) (s Setting, err error) {
 	if line = strings.TrimSpace(line); commentLine.MatchString(line) {
 		return s, nil

@@ -12,8 +12,8 @@ import (
 const byteOrderMark = "\ufeff"
 
 // Text returns the content of a text file with \n as its line end, and without byte order marks. It
-// decodes UTF-16, which PowerShell writes by default. Other bytes that are not UTF-8 stay as they are,
-// because they do no harm in a comment.
+// decodes UTF-16, which PowerShell writes by default. Other bytes that are not UTF-8 stay as they
+// are, because they do no harm in a comment.
 func Text(raw []byte) (string, error) {
 	text, err := decode(raw)
 	if err != nil {
@@ -60,12 +60,13 @@ func decode(raw []byte) (string, error) {
 
 var errUTF16 = errors.New("the text begins as UTF-16, but does not continue so: save it as UTF-8")
 
-// closingQuotes has the quotation marks that do not know escapes, including those that word processors
-// and web pages put in place of the straight ones.
+// closingQuotes has the quotation marks that do not know escapes, including those that word
+// processors and web pages put in place of the straight ones.
 var closingQuotes = map[rune]string{'\'': "'", '`': "`", '‘': "’", '“': "”", '„': "“”", '”': "”", '’': "’"}
 
-// cutQuoted splits a text that begins with a quotation mark after the closing one. Only between straight
-// double quotes does a backslash escape the next character. mark is 0 if the text is not quoted.
+// cutQuoted splits a text that begins with a quotation mark after the closing one. Only between
+// straight double quotes does a backslash escape the next character. mark is 0 if the text is not
+// quoted.
 func cutQuoted(text string) (inner, rest string, mark rune, err error) {
 	mark, size := utf8.DecodeRuneInString(text)
 	closing, quoted := closingQuotes[mark]

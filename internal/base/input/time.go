@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// Time reads a time in the past: a date with an optional time of day and zone, or a Duration before now,
-// as in "-2h" and "2h ago". A time without a zone is in the zone of now. It is refused if that zone skips
-// or repeats it.
+// Time reads a time in the past: a date with an optional time of day and zone, or a Duration before
+// now, as in "-2h" and "2h ago". A time without a zone is in the zone of now. It is refused if that
+// zone skips or repeats it.
 func Time(text string, now time.Time) (time.Time, error) {
 	text = strings.Join(strings.Fields(Bare(text)), " ")
 	ago, relative := strings.CutSuffix(strings.ToLower(text), " ago")

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// quantity matches a number with its unit at the beginning of a text. The exponent is short, because
-// big.Rat would compute any power of ten.
+// quantity matches a number with its unit at the beginning of a text. The exponent is short,
+// because big.Rat would compute any power of ten.
 var quantity = regexp.MustCompile(`^((?:\d+\.?\d*|\.\d+)(?:[eE][+-]?\d\d?)?)[\s\p{Zs}]*(\pL*)[\s\p{Zs}]*`)
 
 var timeUnits = spellings(map[string]time.Duration{
@@ -36,8 +36,8 @@ func spellings[T ~int64](units map[string]T) map[string]int64 {
 	return out
 }
 
-// Duration accepts what time.ParseDuration does, and also days and weeks, spaces, capital letters and
-// the units' names: "7d", "1h 30m", "2 hours". A day has 24 hours.
+// Duration accepts what time.ParseDuration does, and also days and weeks, spaces, capital letters
+// and the units' names: "7d", "1h 30m", "2 hours". A day has 24 hours.
 func Duration(text string) (time.Duration, error) {
 	if d, err := time.ParseDuration(strings.TrimSpace(text)); err == nil {
 		return d, nil
@@ -67,8 +67,8 @@ func Duration(text string) (time.Duration, error) {
 	return time.Duration(n), err
 }
 
-// Size returns a number of bytes. kB, MB, GB and so on are powers of 1000. KiB, Ki and K are powers of
-// 1024, and so are the other prefixes in these forms. Letter case does not matter.
+// Size returns a number of bytes. kB, MB, GB and so on are powers of 1000. KiB, Ki and K are powers
+// of 1024, and so are the other prefixes in these forms. Letter case does not matter.
 func Size(text string) (int64, error) {
 	rest, negative := cutSign(text)
 	m := quantity.FindStringSubmatch(rest)

@@ -11,9 +11,9 @@ import (
 
 func isBlank(r rune) bool { return r == '\t' || unicode.Is(unicode.Zs, r) }
 
-// Words splits a line into words. A word in double quotes has Go's escapes, and one in other quotes has
-// none. Bytes that are not UTF-8 are kept. Words stops at a word that begins with #, and returns the rest of
-// the line as tail, because only the caller knows whether that is a comment.
+// Words splits a line into words. A word in double quotes has Go's escapes, and one in other quotes
+// has none. Bytes that are not UTF-8 are kept. Words stops at a word that begins with #, and
+// returns the rest of the line as tail, because only the caller knows whether that is a comment.
 func Words(line string) (words []string, tail string, err error) {
 	line = strings.TrimSpace(line)
 	for first := true; line != "" && (first || line[0] != '#'); first = false {

@@ -1,4 +1,5 @@
-// Package jsonvalue is the default encoding of the values of tables and queues: JSON, with checks for lost data.
+// Package jsonvalue is the default encoding of the values of tables and queues: JSON, with checks
+// for lost data.
 package jsonvalue
 
 import (
@@ -32,8 +33,9 @@ func (Codec) MarshalAs(v any, t reflect.Type) ([]byte, error) { return Marshal(v
 // Unmarshal is json.Unmarshal.
 func (Codec) Unmarshal(data []byte, v any) error { return json.Unmarshal(data, v) }
 
-// Marshal encodes a value of type t. It refuses one that JSON encodes without an error, but certainly stores wrong.
-// The common case costs two searches of the encoding, and a look at the value's interfaces that have methods.
+// Marshal encodes a value of type t. It refuses one that JSON encodes without an error, but
+// certainly stores wrong. The common case costs two searches of the encoding, and a look at the
+// value's interfaces that have methods.
 func Marshal(value any, t reflect.Type) ([]byte, error) {
 	raw, err := marshalJSON(value, t)
 	if err != nil {
@@ -53,8 +55,8 @@ func Marshal(value any, t reflect.Type) ([]byte, error) {
 	return raw, nil
 }
 
-// checkErrors refuses a value that its own type cannot decode, if it has an error whose text is lost. Any other interface
-// is accepted, because a reader may use another type.
+// checkErrors refuses a value that its own type cannot decode, if it has an error whose text is
+// lost. Any other interface is accepted, because a reader may use another type.
 func checkErrors(raw []byte, v reflect.Value, r *route) error {
 	w := partWalk{search: &interfaces, match: func(part reflect.Value) bool { return !part.IsNil() && part.Elem().Type().Implements(errorType) }}
 	if _, _, found := w.find(v, r, 0); !found || json.Unmarshal(raw, reflect.New(v.Type()).Interface()) == nil {
@@ -174,8 +176,8 @@ type partWalk struct {
 	cyclic bool
 }
 
-// find returns the first wanted part that matches, and its path in the syntax of Go. It gives up at a cycle, which a
-// marshaler may have hidden from JSON.
+// find returns the first wanted part that matches, and its path in the syntax of Go. It gives up at
+// a cycle, which a marshaler may have hidden from JSON.
 func (w *partWalk) find(v reflect.Value, r *route, depth int) (path string, part reflect.Value, found bool) {
 	depth++
 	if depth > maxSkipDepth {

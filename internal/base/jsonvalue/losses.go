@@ -20,7 +20,8 @@ const (
 	logControls = lineControls + "\a\b\v\f\x1b"
 )
 
-// isBinary tells binary data from text in another encoding, for which programs rely on JSON's replacement.
+// isBinary tells binary data from text in another encoding, for which programs rely on JSON's
+// replacement.
 func isBinary(s string) bool {
 	if utf8.ValidString(s) || !hasControl(s, lineControls) {
 		return false
@@ -32,8 +33,8 @@ func hasControl(s, except string) bool {
 	return strings.ContainsFunc(s, func(r rune) bool { return r < ' ' && !strings.ContainsRune(except, r) })
 }
 
-// elementSize returns the length of the element of package tuple that s begins with, or 0. It knows only those whose
-// tags also occur in logs.
+// elementSize returns the length of the element of package tuple that s begins with, or 0. It knows
+// only those whose tags also occur in logs.
 func elementSize(s string) int {
 	switch {
 	case len(s) >= 8 && (s[0] == '\x1b' || s[0] == '\r'): // an integer of seven bytes
@@ -56,13 +57,14 @@ func isTuple(s string) bool {
 // separators divide the parts of a key.
 const separators = "/:-_|#.="
 
-// likelyText matches what begins with a terminal's command, has one within the length of an integer, or begins
-// with a digit that could only be the tag of a time billions of years ago.
+// likelyText matches what begins with a terminal's command, has one within the length of an
+// integer, or begins with a digit that could only be the tag of a time billions of years ago.
 var likelyText = regexp.MustCompile(`(?s)^(([\r\x1b].{0,4})?\x1b\[[0-9;?]*[A-Za-z]|0[\x00-\x7e])`)
 
-// isTupleAmongNames reports whether s is a key such as "orders/" + element + "/items": all that is not an element is printable.
-// To tell it from a log, a separator must begin any name after an element, and end any name with a space before one.
-// After a slash, an integer counts even if it looks like text, because a refusal loses nothing.
+// isTupleAmongNames reports whether s is a key such as "orders/" + element + "/items": all that is
+// not an element is printable. To tell it from a log, a separator must begin any name after an
+// element, and end any name with a space before one. After a slash, an integer counts even if it
+// looks like text, because a refusal loses nothing.
 func isTupleAmongNames(s string) bool {
 	var afterElement, afterSlash, inSentence bool
 	for s != "" {
@@ -93,7 +95,8 @@ func escaped(s string) string {
 	return string(quoted[1 : len(quoted)-1])
 }
 
-// losesText reports whether an interface holds an error whose text is not in raw, and does not follow from what is there.
+// losesText reports whether an interface holds an error whose text is not in raw, and does not
+// follow from what is there.
 func losesText(raw []byte, part reflect.Value) bool {
 	if !part.CanInterface() {
 		return false
@@ -128,8 +131,9 @@ func losesText(raw []byte, part reflect.Value) bool {
 	return textOf(back.Elem().Interface().(error)) != text
 }
 
-// copyEncodedFields completes a struct that JSON could only partly decode, because a reader may use another type for it.
-// It returns false if the struct embeds an unexported pointer, which cannot be set.
+// copyEncodedFields completes a struct that JSON could only partly decode, because a reader may use
+// another type for it. It returns false if the struct embeds an unexported pointer, which cannot be
+// set.
 func copyEncodedFields(to, from reflect.Value) bool {
 	for i := range to.NumField() {
 		switch field := to.Type().Field(i); {
@@ -147,13 +151,14 @@ func copyEncodedFields(to, from reflect.Value) bool {
 	return true
 }
 
-// isInValue reports whether s occurs in raw without endOfName after it, which would make it the name of a field.
+// isInValue reports whether s occurs in raw without endOfName after it, which would make it the
+// name of a field.
 func isInValue(raw []byte, s, endOfName string) bool {
 	return bytes.Count(raw, []byte(s)) > bytes.Count(raw, []byte(s+endOfName))
 }
 
-// endsAString reports whether text is a string in raw, or its last words, as in the message of an error that wraps another.
-// The name of a field does not count.
+// endsAString reports whether text is a string in raw, or its last words, as in the message of an
+// error that wraps another. The name of a field does not count.
 func endsAString(raw []byte, text string) bool {
 	end := escaped(text) + `"`
 	return isInValue(raw, `"`+end, ":") || isInValue(raw, " "+end, ":")

@@ -14,9 +14,10 @@ import (
 
 // marshalJSON encodes a value of type t.
 //
-// json.Marshal skips a marshaler with a pointer receiver unless its value is addressable, whereas json.Unmarshal always
-// finds the unmarshaler. Encoding through a pointer is right for a type such as big.Int, but would break a type whose
-// marshaler has no inverse. So marshalJSON uses a pointer only if a part of the value would not read back without it.
+// json.Marshal skips a marshaler with a pointer receiver unless its value is addressable, whereas
+// json.Unmarshal always finds the unmarshaler. Encoding through a pointer is right for a type such
+// as big.Int, but would break a type whose marshaler has no inverse. So marshalJSON uses a pointer
+// only if a part of the value would not read back without it.
 func marshalJSON(value any, t reflect.Type) ([]byte, error) {
 	raw, err := json.Marshal(value)
 	if !maySkip(t, false) {
@@ -69,7 +70,8 @@ func (s *skipped) pointer() any {
 	return p.Interface()
 }
 
-// readBack encodes v, which is the part or a pointer to it, and decodes it again. It returns a pointer, or nil after an error.
+// readBack encodes v, which is the part or a pointer to it, and decodes it again. It returns a
+// pointer, or nil after an error.
 func (s *skipped) readBack(v any) any {
 	out := reflect.New(s.value.Type()).Interface()
 	if raw, err := json.Marshal(v); err != nil || json.Unmarshal(raw, out) != nil {
@@ -120,14 +122,16 @@ func alike(a, b any) bool {
 	return errA == nil && errB == nil && bytes.Equal(x, y)
 }
 
-// skipWalk finds the skipped parts of a value. It does not look into interfaces, whose types are lost in any case.
+// skipWalk finds the skipped parts of a value. It does not look into interfaces, whose types are
+// lost in any case.
 type skipWalk struct{ found []skipped }
 
 func (w *skipWalk) needsMarshalers() bool {
 	return slices.ContainsFunc(w.found, func(s skipped) bool { return s.needed })
 }
 
-// maxSkipDepth ends a walk around a cycle that json.Marshal has not met, because another field hides it.
+// maxSkipDepth ends a walk around a cycle that json.Marshal has not met, because another field
+// hides it.
 const maxSkipDepth = 10_000
 
 func (w *skipWalk) walk(v reflect.Value, inMap bool, depth int) {
@@ -190,7 +194,8 @@ var (
 	jsonUnmarshaler, textUnmarshaler = reflect.TypeFor[json.Unmarshaler](), reflect.TypeFor[encoding.TextUnmarshaler]()
 )
 
-// skipsMarshaler reports whether JSON calls another marshaler for an addressable value of type t than for any other.
+// skipsMarshaler reports whether JSON calls another marshaler for an addressable value of type t
+// than for any other.
 func skipsMarshaler(t reflect.Type) bool {
 	p := reflect.PointerTo(t)
 	return !t.Implements(jsonMarshaler) && (p.Implements(jsonMarshaler) || (p.Implements(textMarshaler) && !t.Implements(textMarshaler)))

@@ -1,5 +1,6 @@
-// Package leasemove has what export, import and copy need to move a lease, beyond kv.Lessor. DB and the remote client
-// recognize its options by their types, so the public structs of kv need no fields for them.
+// Package leasemove has what export, import and copy need to move a lease, beyond kv.Lessor. DB and
+// the remote client recognize its options by their types, so the public structs of kv need no
+// fields for them.
 package leasemove
 
 import (
@@ -39,9 +40,9 @@ type Lister interface {
 	LeasePages(ctx context.Context) iter.Seq2[[]Info, error]
 }
 
-// Recreate makes Grant create a lease like that of kv.TTL, of whose TTL only Remaining is left. The lease also ends when
-// its last key leaves. Grant fails with kv.ErrUpgradeNeeded below format 5, and with kv.ErrInvalidArgument on a server
-// that does not know that format.
+// Recreate makes Grant create a lease like that of kv.TTL, of whose TTL only Remaining is left. The
+// lease also ends when its last key leaves. Grant fails with kv.ErrUpgradeNeeded below format 5,
+// and with kv.ErrInvalidArgument on a server that does not know that format.
 type Recreate struct{ Remaining time.Duration }
 
 // ApplyGrant implements kv.GrantOption.

@@ -1,7 +1,7 @@
 // Package memclone copies Pebble's file system in memory while it is in use.
 //
-// In Pebble v2.1.7, the methods Link, Lock and ReuseForWrite of vfs.MemFS take a read lock twice. If
-// CrashClone begins to wait for that lock in between, both wait forever
+// In Pebble v2.1.7, the methods Link, Lock and ReuseForWrite of vfs.MemFS take a read lock twice.
+// If CrashClone begins to wait for that lock in between, both wait forever
 // (https://github.com/cockroachdb/pebble/pull/5993). So no other code may call CrashClone.
 package memclone
 
@@ -11,10 +11,11 @@ import (
 	"sync"
 )
 
-// Crash is like fs.CrashClone(cfg), but cannot deadlock. fs is a *vfs.MemFS, which this package may not import.
+// Crash is like fs.CrashClone(cfg), but cannot deadlock. fs is a *vfs.MemFS, which this package may
+// not import.
 //
-// It waits for a moment in which nothing changes the disk. Members leave such moments, but goroutines that do
-// nothing except write may not.
+// It waits for a moment in which nothing changes the disk. Members leave such moments, but
+// goroutines that do nothing except write may not.
 func Crash[FS interface{ CrashClone(Cfg) FS }, Cfg any](fs FS, cfg Cfg) FS {
 	mu, ok := field(fs, "cloneMu").(*sync.RWMutex)
 	if !ok { // an application has raised Pebble
@@ -35,7 +36,8 @@ func Crash[FS interface{ CrashClone(Cfg) FS }, Cfg any](fs FS, cfg Cfg) FS {
 	return twin.CrashClone(cfg)
 }
 
-// field returns a pointer to a field of the struct that p points to, or nil if there is no such field.
+// field returns a pointer to a field of the struct that p points to, or nil if there is no such
+// field.
 func field(p any, name string) any {
 	f := reflect.ValueOf(p).Elem().FieldByName(name)
 	if !f.IsValid() {

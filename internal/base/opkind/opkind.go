@@ -1,11 +1,14 @@
-// Package opkind has the one table of the kinds of operation. The format gate, the quota, the limits on keys and values,
-// the rules of a transaction and authorization all read it. docs/internals/operations.md says how to add a kind.
+// Package opkind has the one table of the kinds of operation. The format gate, the quota, the
+// limits on keys and values, the rules of a transaction and authorization all read it.
+// docs/internals/operations.md says how to add a kind.
 package opkind
 
-// Row says what a kind of operation does. Apply reads it, so a row must never change once it is released.
+// Row says what a kind of operation does. Apply reads it, so a row must never change once it is
+// released.
 type Row struct {
 	Name string
-	// Command is its command.Kind, and Step its kv.OpKind. Each is 0 if the kind does not occur there.
+	// Command is its command.Kind, and Step its kv.OpKind. Each is 0 if the kind does not occur
+	// there.
 	Command, Step uint8
 	Format        uint32 // the lowest format that has it
 

@@ -2,7 +2,8 @@ package opkind
 
 import "testing"
 
-// released has the format of each kind that a release knows. A member of such a release stops at any other kind.
+// released has the format of each kind that a release knows. A member of such a release stops at
+// any other kind.
 var released = map[string]uint32{
 	"Set": 1, "Get": 1, "Delete": 1, "DeleteRange": 1, "Txn": 1, "Grant": 1, "Revoke": 1, "Compact": 1,
 	"Epoch": 1, "OpenSession": 1, "Admit": 1, "Renew": 1, "Raise": 1, "Add": 2, "Spare": 2, "Name": 3, "Bar": 3,

@@ -39,15 +39,18 @@ func CheckAddr(addr string) error {
 
 var (
 	hostName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,253}$`)
-	// dialName matches a host or a port that Config.Dial may understand, such as the path of a socket.
+	// dialName matches a host or a port that Config.Dial may understand, such as the path of a
+	// socket.
 	dialName = regexp.MustCompile(`^[A-Za-z0-9_./@][A-Za-z0-9_./@+-]*$`)
 )
 
 // CheckNewAddr returns an error unless an address may enter the table of members. Operators paste
 // these addresses into commands, so none may contain what a shell or a flag parser would interpret.
-// ownDial is true if the application dials its peers itself. The address then need not be one of TCP.
+// ownDial is true if the application dials its peers itself. The address then need not be one of
+// TCP.
 //
-// Addresses that are already in the table need only pass CheckAddr, so that their members still start.
+// Addresses that are already in the table need only pass CheckAddr, so that their members still
+// start.
 func CheckNewAddr(addr string, ownDial bool) error {
 	host, port, _ := net.SplitHostPort(addr)
 	ip, notIP := netip.ParseAddr(host)

@@ -1,5 +1,5 @@
-// Package peerlist reads a list of members that is the same on every machine, and finds the entry of
-// this machine in it.
+// Package peerlist reads a list of members that is the same on every machine, and finds the entry
+// of this machine in it.
 package peerlist
 
 import (

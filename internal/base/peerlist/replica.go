@@ -35,8 +35,9 @@ func idOf(hostName string) string {
 
 const unknownHost = "unknown.invalid"
 
-// ReplicaAddr returns the address of a member that joins names and listens at listen, which may be "". Unless that names
-// one interface, the result is a placeholder with the member's port, and Own finds the address later.
+// ReplicaAddr returns the address of a member that joins names and listens at listen, which may be
+// "". Unless that names one interface, the result is a placeholder with the member's port, and Own
+// finds the address later.
 func ReplicaAddr(names []string, listen string) (string, error) {
 	host, port, err := net.SplitHostPort(listen)
 	if ip, notIP := netip.ParseAddr(host); notIP == nil && !ip.IsUnspecified() {

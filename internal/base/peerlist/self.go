@@ -16,15 +16,15 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// ErrWhich means that neither the host name nor the addresses single out an entry, so the caller has to
-// give an ID.
+// ErrWhich means that neither the host name nor the addresses single out an entry, so the caller
+// has to give an ID.
 var ErrWhich = errors.New("cannot tell which member this is")
 
 // ErrNone is an ErrWhich for a machine that matches no entry. It may get its address later.
 var ErrNone = fmt.Errorf("%w", ErrWhich)
 
-// Self returns this member's entry: the one with the given ID and address, either of which may be "".
-// If both are, it is the entry that the machine's host name or addresses match.
+// Self returns this member's entry: the one with the given ID and address, either of which may be
+// "". If both are, it is the entry that the machine's host name or addresses match.
 func Self(list []kv.Member, id, addr string) (kv.Member, error) {
 	if id == "" && addr == "" {
 		return thisMachine().find(list)
@@ -64,8 +64,9 @@ func thisMachine() machine {
 	return m
 }
 
-// find uses the host name to choose among several entries with the machine's addresses, and the reverse.
-// If the two contradict each other, it does not guess. It asks the name server only as a last resort.
+// find uses the host name to choose among several entries with the machine's addresses, and the
+// reverse. If the two contradict each other, it does not guess. It asks the name server only as a
+// last resort.
 func (m machine) find(list []kv.Member) (kv.Member, error) {
 	byName := filter(list, func(x kv.Member) bool { return m.isCalled(x.ID) || m.isCalled(host(x)) })
 	byAddr := filter(list, func(x kv.Member) bool {
@@ -107,8 +108,8 @@ func (m machine) has(ip netip.Addr) bool {
 // lookUpTime limits the wait for the name server.
 const lookUpTime = 5 * time.Second
 
-// resolve returns the entries whose names stand for an address of the machine, and one of the errors
-// from the name server. The names of members that have not started yet may be unknown.
+// resolve returns the entries whose names stand for an address of the machine, and one of the
+// errors from the name server. The names of members that have not started yet may be unknown.
 func (m machine) resolve(list []kv.Member) (found []kv.Member, failed error) {
 	ctx, cancel := context.WithTimeout(context.Background(), lookUpTime)
 	defer cancel()
@@ -140,8 +141,9 @@ func filter(list []kv.Member, keep func(kv.Member) bool) []kv.Member {
 }
 
 // ListenAddr returns where a member listens by default. For an IP address or localhost, that is the
-// member's address. Another name may stand for a different address on the machine itself than elsewhere,
-// so the member then listens on all interfaces. One that accepts any caller opens only what it has been given.
+// member's address. Another name may stand for a different address on the machine itself than
+// elsewhere, so the member then listens on all interfaces. One that accepts any caller opens only
+// what it has been given.
 func ListenAddr(addr string, insecure bool) string {
 	host, port, _ := net.SplitHostPort(addr)
 	if _, notIP := netip.ParseAddr(host); host != unknownHost && (notIP == nil || input.Loopback(host) || insecure) {

@@ -12,8 +12,8 @@ import (
 // Unprintable reports whether r must not reach a terminal.
 func Unprintable(r rune) bool { return r == utf8.RuneError || !strconv.IsPrint(r) }
 
-// Line returns s, quoted as in Go if it contains unprintable characters or could be taken for a quoted
-// text.
+// Line returns s, quoted as in Go if it contains unprintable characters or could be taken for a
+// quoted text.
 func Line(s string) string {
 	if strings.HasPrefix(s, `"`) || strings.ContainsFunc(s, Unprintable) {
 		return strconv.Quote(s)

@@ -1,5 +1,5 @@
-// Package renewal lets a member ask package tlsfiles whether its files are still valid. The member has only a tls.Config,
-// whose handshakes must go on with the last valid files.
+// Package renewal lets a member ask package tlsfiles whether its files are still valid. The member
+// has only a tls.Config, whose handshakes must go on with the last valid files.
 package renewal
 
 import (
@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// Probe is an argument for tls.Config.GetClientCertificate that no handshake passes. Package tlsfiles answers it with the
-// certificate in use, and also with an *Error if the files are not valid. Any other callback takes it for a handshake.
+// Probe is an argument for tls.Config.GetClientCertificate that no handshake passes. Package
+// tlsfiles answers it with the certificate in use, and also with an *Error if the files are not
+// valid. Any other callback takes it for a handshake.
 var Probe = NewRequest()
 
 // NewRequest returns what a member's peer asks for in a handshake.

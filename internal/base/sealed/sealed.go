@@ -1,5 +1,5 @@
-// Package sealed recognizes the values of package encrypt. It is for the code that has no key, but must not take such a
-// value for text or for damage.
+// Package sealed recognizes the values of package encrypt. It is for the code that has no key, but
+// must not take such a value for text or for damage.
 package sealed
 
 import (
@@ -24,7 +24,8 @@ var (
 	ErrChanged      = errors.New("the encrypted value has been changed or cut short")
 )
 
-// NeedsOtherKeys reports whether err is the fault of the process's list of keys, so that another process may read the value.
+// NeedsOtherKeys reports whether err is the fault of the process's list of keys, so that another
+// process may read the value.
 func NeedsOtherKeys(err error) bool {
 	return errors.Is(err, ErrWrongKey) || errors.Is(err, ErrNotEncrypted)
 }
@@ -38,7 +39,8 @@ type Decrypted struct{ Err error }
 func (d Decrypted) Error() string { return d.Err.Error() }
 func (d Decrypted) Unwrap() error { return d.Err }
 
-// Explain adds ErrWrongKey to a codec's error if the codec has failed on an encrypted value without decrypting it.
+// Explain adds ErrWrongKey to a codec's error if the codec has failed on an encrypted value without
+// decrypting it.
 func Explain(value []byte, err error) error {
 	if err == nil || !Is(value) || Refused(err) || errors.As(err, new(Decrypted)) {
 		return err

@@ -17,8 +17,9 @@ import (
 	"time"
 )
 
-// A credential is a key and a certificate from a second authority, which members trust only for clients. Its text is
-// credentialPrefix and, in base64: a CRC-32 of the rest, the key's seed, the certificate, and that of the members' authority.
+// A credential is a key and a certificate from a second authority, which members trust only for
+// clients. Its text is credentialPrefix and, in base64: a CRC-32 of the rest, the key's seed, the
+// certificate, and that of the members' authority.
 const (
 	credentialFamily = "replkv-credential-"
 	credentialPrefix = credentialFamily + "1-"
@@ -27,11 +28,13 @@ const (
 // ErrCredential is returned where only a secret will do.
 var ErrCredential = errors.New("this is a credential, which only clients can use; members and \"replkv secret issue\" need the secret itself")
 
-// mostPrefixBytes keeps a certificate well below the 256 KiB that crypto/tls accepts, and a credential fit for a variable.
+// mostPrefixBytes keeps a certificate well below the 256 KiB that crypto/tls accepts, and a
+// credential fit for a variable.
 const mostPrefixBytes = 8 << 10
 
-// deriveForCredentials returns the authority that signs credentials. Like the members', it must never change. Its subject differs
-// between secrets, so that a client can tell from a handshake which credential the member accepts.
+// deriveForCredentials returns the authority that signs credentials. Like the members', it must
+// never change. Its subject differs between secrets, so that a client can tell from a handshake
+// which credential the member accepts.
 func deriveForCredentials(secret string) (authority, error) {
 	return derive(secret, "replkv credentials v1", func(key ed25519.PublicKey) pkix.Name {
 		sum := sha256.Sum256(key)
@@ -39,7 +42,8 @@ func deriveForCredentials(secret string) (authority, error) {
 	})
 }
 
-// Issue returns a credential for each secret, separated by commas, so that it works while the secret is being replaced.
+// Issue returns a credential for each secret, separated by commas, so that it works while the
+// secret is being replaced.
 func (a *Authorities) Issue(r Rights) (string, error) {
 	template, err := credentialTemplate(r)
 	if err != nil {
@@ -110,8 +114,9 @@ type Caller struct {
 	Rights *Rights
 }
 
-// ParseCaller is like Parse, but also accepts credentials in place of secrets. In each handshake, it presents the one that expires last
-// among those whose secret the member has, so its own clock does not matter.
+// ParseCaller is like Parse, but also accepts credentials in place of secrets. In each handshake,
+// it presents the one that expires last among those whose secret the member has, so its own clock
+// does not matter.
 func ParseCaller(text string) (Caller, error) {
 	words, err := split(text)
 	if err != nil {

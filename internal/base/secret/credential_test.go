@@ -33,7 +33,8 @@ func caller(t *testing.T, text string) Caller {
 	return c
 }
 
-// The seed is from: openssl kdf -keylen 32 -kdfopt digest:SHA256 -kdfopt key:SECRET -kdfopt 'info:replkv credentials v1' HKDF
+// The seed is from: openssl kdf -keylen 32 -kdfopt digest:SHA256 -kdfopt key:SECRET -kdfopt
+// 'info:replkv credentials v1' HKDF
 func TestAuthorityOfCredentialsNeverChanges(t *testing.T) {
 	a := parse(t, one).derived[0].credentials
 	if seed := hex.EncodeToString(a.key.(ed25519.PrivateKey).Seed()); seed != "4b85e3f260b12340998e33fee584eef6bc8a78375338124481b4f3d3fb5ba988" || a.cert.Subject.String() != "CN=replkv credentials 053d1b367985fdcf" {

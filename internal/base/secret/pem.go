@@ -16,12 +16,14 @@ import (
 	"regexp"
 )
 
-// This file serves clients that use an ordinary gRPC library. Such a library checks the server's name, and often cannot use Ed25519.
-// So each secret has two more authorities, with ECDSA P-256. The clients trust only the one that signs servers, and the members
-// trust only the one that signs clients. A client therefore cannot pose as a member, neither to a member nor to another client.
+// This file serves clients that use an ordinary gRPC library. Such a library checks the server's
+// name, and often cannot use Ed25519. So each secret has two more authorities, with ECDSA P-256.
+// The clients trust only the one that signs servers, and the members trust only the one that signs
+// clients. A client therefore cannot pose as a member, neither to a member nor to another client.
 
-// ServerName is the name that a client with a credential in PEM asks for. Every member has a certificate for it, so
-// one channel can fail over between members. No host has this name, because the domain .invalid is reserved (RFC 6761).
+// ServerName is the name that a client with a credential in PEM asks for. Every member has a
+// certificate for it, so one channel can fail over between members. No host has this name, because
+// the domain .invalid is reserved (RFC 6761).
 const ServerName = "replkv.invalid"
 
 // PEMCredential is a credential in the form that gRPC libraries take.
@@ -31,7 +33,8 @@ type PEMCredential struct {
 	Key         []byte // in PKCS #8
 }
 
-// IssuePEM returns a credential that the first secret has signed, and that trusts the members of every secret.
+// IssuePEM returns a credential that the first secret has signed, and that trusts the members of
+// every secret.
 func (a *Authorities) IssuePEM(r Rights) (PEMCredential, error) {
 	template, err := credentialTemplate(r)
 	if err != nil {
@@ -60,7 +63,8 @@ func (a *Authorities) IssuePEM(r Rights) (PEMCredential, error) {
 // pemAuthority matches the subject that deriveP256 gives the authority for clients.
 var pemAuthority = regexp.MustCompile(`^replkv clients [0-9a-f]{16}$`)
 
-// FromPEMCredential reports whether a client's own certificate claims to be from a PEMCredential. It verifies nothing.
+// FromPEMCredential reports whether a client's own certificate claims to be from a PEMCredential.
+// It verifies nothing.
 func FromPEMCredential(cert *x509.Certificate) bool {
 	return pemAuthority.MatchString(cert.Issuer.CommonName)
 }
@@ -69,8 +73,8 @@ func certificatePEM(cert *x509.Certificate) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw})
 }
 
-// withServerName returns a GetCertificate that presents a certificate for ServerName to the clients that ask for that name. It
-// calls other for all other clients.
+// withServerName returns a GetCertificate that presents a certificate for ServerName to the clients
+// that ask for that name. It calls other for all other clients.
 func (a *Authorities) withServerName(other func(*tls.ClientHelloInfo) (*tls.Certificate, error)) func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	shared := &issued{by: a.derived[0].pemServers, newKey: newP256Key, template: x509.Certificate{Subject: pkix.Name{CommonName: ServerName},
 		DNSNames: []string{ServerName}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}}
@@ -82,8 +86,9 @@ func (a *Authorities) withServerName(other func(*tls.ClientHelloInfo) (*tls.Cert
 	}
 }
 
-// deriveP256 returns the authority of a secret for "servers" or for "clients". Its key and its subject must never change, because issued files depend on
-// them. The subject differs between secrets, because TLS libraries look up an authority by its subject.
+// deriveP256 returns the authority of a secret for "servers" or for "clients". Its key and its
+// subject must never change, because issued files depend on them. The subject differs between
+// secrets, because TLS libraries look up an authority by its subject.
 func deriveP256(secret, role string) (authority, error) {
 	var err error
 	for attempt := range 8 { // one in 2^32 numbers is too large to be a key

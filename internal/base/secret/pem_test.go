@@ -37,7 +37,8 @@ func admitAll(t *testing.T, secrets, id string) *tls.Config {
 	return parse(t, secrets).Server(id, func(*Rights) error { return nil })
 }
 
-// The keys are from: openssl kdf -keylen 32 -kdfopt digest:SHA256 -kdfopt key:SECRET -kdfopt 'info:replkv pem servers v1 0' HKDF
+// The keys are from: openssl kdf -keylen 32 -kdfopt digest:SHA256 -kdfopt key:SECRET -kdfopt
+// 'info:replkv pem servers v1 0' HKDF
 func TestAuthoritiesForPEMNeverChange(t *testing.T) {
 	d := parse(t, one).derived[0]
 	for _, c := range []struct {

@@ -53,7 +53,8 @@ func (r *Rights) Allow(a kv.Access) error {
 	return nil
 }
 
-// WhyRefused explains to the holder why a member has closed its connection in the handshake, which tells no reason.
+// WhyRefused explains to the holder why a member has closed its connection in the handshake, which
+// tells no reason.
 func (r *Rights) WhyRefused(now time.Time) string {
 	if now.After(r.Expires) {
 		return r.Expired().Error()
@@ -73,7 +74,8 @@ func (r *Rights) Listed() error {
 
 var notAdmitted = regexp.MustCompile(`the credential \S+ (expired at \S+|is on the list of refused names)$`)
 
-// NotAdmitted reports whether a member's error ends in that of Expired or Listed, which a client gets only as text.
+// NotAdmitted reports whether a member's error ends in that of Expired or Listed, which a client
+// gets only as text.
 func NotAdmitted(err error) bool {
 	return errors.Is(err, kv.ErrPermissionDenied) && notAdmitted.MatchString(err.Error())
 }
@@ -98,8 +100,9 @@ func CheckName(name string) error {
 	return nil
 }
 
-// A certificate has its rights in a URI such as replkv:rights?write=billing%2F&status=true. No parameter restricts
-// anything, so a release that does not know one may ignore it. A restriction needs a new authority.
+// A certificate has its rights in a URI such as replkv:rights?write=billing%2F&status=true. No
+// parameter restricts anything, so a release that does not know one may ignore it. A restriction
+// needs a new authority.
 const rightsScheme, rightsPath = "replkv", "rights"
 
 func (r *Rights) uri() *url.URL {
@@ -113,11 +116,12 @@ func (r *Rights) uri() *url.URL {
 	return &url.URL{Scheme: rightsScheme, Opaque: rightsPath, RawQuery: query.Encode()}
 }
 
-// IsHolder reports whether a certificate that Authorities.Server has verified is from a holder of the secret.
+// IsHolder reports whether a certificate that Authorities.Server has verified is from a holder of
+// the secret.
 func IsHolder(cert *x509.Certificate) bool { return cert.Issuer.CommonName == membersAuthority }
 
-// RightsOf returns the rights in a certificate that has been verified by Authorities.Server. It returns nil
-// for a holder of the secret, who may do everything.
+// RightsOf returns the rights in a certificate that has been verified by Authorities.Server. It
+// returns nil for a holder of the secret, who may do everything.
 func RightsOf(cert *x509.Certificate) *Rights {
 	if IsHolder(cert) {
 		return nil

@@ -1,14 +1,15 @@
-// Package secret turns a cluster's shared secret into ordinary mutual TLS. Every holder of the secret
-// derives the same certificate authority from it, and issues its own certificate in memory. A holder can also
-// issue credentials, which give a client fewer rights.
+// Package secret turns a cluster's shared secret into ordinary mutual TLS. Every holder of the
+// secret derives the same certificate authority from it, and issues its own certificate in memory.
+// A holder can also issue credentials, which give a client fewer rights.
 //
-// The authority is an Ed25519 key that is derived with HKDF-SHA256. A holder's certificate does not expire, so a wrong
-// clock does no harm. Anyone who can reach the port gets such a certificate, and can test guesses against it, which is why
-// short secrets are refused.
+// The authority is an Ed25519 key that is derived with HKDF-SHA256. A holder's certificate does not
+// expire, so a wrong clock does no harm. Anyone who can reach the port gets such a certificate, and
+// can test guesses against it, which is why short secrets are refused.
 //
-// For credentials in PEM, the secret yields two more authorities. One signs the members' certificates for ServerName, and
-// is the only one in ca.crt. The other signs the clients' certificates. Members accept neither between themselves, so a
-// client cannot pose as a member. These chains use ECDSA P-256, because many builds of gRPC do not support Ed25519.
+// For credentials in PEM, the secret yields two more authorities. One signs the members'
+// certificates for ServerName, and is the only one in ca.crt. The other signs the clients'
+// certificates. Members accept neither between themselves, so a client cannot pose as a member.
+// These chains use ECDSA P-256, because many builds of gRPC do not support Ed25519.
 package secret
 
 import (
@@ -30,8 +31,8 @@ import (
 	"github.com/replkv/replkv/internal/base/input"
 )
 
-// MinLength is the least number of characters in a secret. Anyone who has seen a certificate can test
-// guesses offline, so a secret must be as strong as a key.
+// MinLength is the least number of characters in a secret. Anyone who has seen a certificate can
+// test guesses offline, so a secret must be as strong as a key.
 const MinLength = 32
 
 // Generate returns a new secret with 256 random bits.
@@ -41,8 +42,8 @@ func Generate() string {
 	return hex.EncodeToString(b[:])
 }
 
-// Authorities are the certificate authorities of one or more secrets. The first one issues certificates,
-// and all are trusted.
+// Authorities are the certificate authorities of one or more secrets. The first one issues
+// certificates, and all are trusted.
 type Authorities struct {
 	derived []derived
 	pool    *x509.CertPool // of the members' authorities
@@ -60,8 +61,8 @@ type authority struct {
 	key  crypto.Signer
 }
 
-// Parse reads one or more secrets, which commas, spaces or line ends separate. Lines that begin with #
-// are comments. It returns ErrCredential for a credential. Errors never quote the text.
+// Parse reads one or more secrets, which commas, spaces or line ends separate. Lines that begin
+// with # are comments. It returns ErrCredential for a credential. Errors never quote the text.
 func Parse(text string) (*Authorities, error) {
 	secrets, err := split(text)
 	if err != nil {
@@ -112,14 +113,15 @@ func split(text string) ([]string, error) {
 	return secrets, err
 }
 
-// Except for credentials, every certificate is valid from always to forever, so that a wrong clock does no harm.
+// Except for credentials, every certificate is valid from always to forever, so that a wrong clock
+// does no harm.
 var always, forever = time.Unix(0, 0), time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
 
 // membersAuthority is the common name of the authority of members and operators.
 const membersAuthority = "replkv secret"
 
-// deriveForMembers returns the authority of a secret. Members of different releases must get the same key and
-// the same subject, so neither may ever change.
+// deriveForMembers returns the authority of a secret. Members of different releases must get the
+// same key and the same subject, so neither may ever change.
 func deriveForMembers(secret string) (authority, error) {
 	return derive(secret, "replkv authority v1", func(ed25519.PublicKey) pkix.Name { return pkix.Name{CommonName: membersAuthority} })
 }

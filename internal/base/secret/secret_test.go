@@ -25,7 +25,8 @@ func parse(t *testing.T, text string) *Authorities {
 	return a
 }
 
-// The seed is from: openssl kdf -keylen 32 -kdfopt digest:SHA256 -kdfopt key:SECRET -kdfopt 'info:replkv authority v1' HKDF
+// The seed is from: openssl kdf -keylen 32 -kdfopt digest:SHA256 -kdfopt key:SECRET -kdfopt
+// 'info:replkv authority v1' HKDF
 func TestAuthorityNeverChanges(t *testing.T) {
 	const seed = "fb53985b83112236928a4288663c87aa2f77e75de76c6b29cbe1b8a8ee9a6e37"
 	for _, text := range []string{one, one + "\n", "\ufeff# the secret\r\n" + one + "\t# since May\r\n" + two, `"` + one + `"`, one + ", " + two} {

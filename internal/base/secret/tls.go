@@ -29,8 +29,8 @@ func (a *Authorities) Member(id string) *tls.Config {
 	return cfg
 }
 
-// Server is like Member as a server, but also accepts the credentials that admit returns no error for. So it must
-// check each call: see RightsOf.
+// Server is like Member as a server, but also accepts the credentials that admit returns no error
+// for. So it must check each call: see RightsOf.
 func (a *Authorities) Server(id string, admit func(*Rights) error) *tls.Config {
 	cfg := a.Member(id)
 	cfg.ClientCAs = a.callers
@@ -46,7 +46,8 @@ func (a *Authorities) Server(id string, admit func(*Rights) error) *tls.Config {
 	return cfg
 }
 
-// Operator returns the configuration of a client that is not a member. It accepts any member as its server.
+// Operator returns the configuration of a client that is not a member. It accepts any member as its
+// server.
 func (a *Authorities) Operator() *tls.Config {
 	own := &issued{by: a.derived[0].members, newKey: newEd25519Key, template: x509.Certificate{Subject: pkix.Name{CommonName: "operator"},
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}}
@@ -57,7 +58,8 @@ func client(members *x509.CertPool, own func(*tls.CertificateRequestInfo) (*tls.
 	return &tls.Config{
 		MinVersion:           tls.VersionTLS13,
 		GetClientCertificate: own,
-		// crypto/tls would look for the host's name in the certificate, which has only the member's ID.
+		// crypto/tls would look for the host's name in the certificate, which has only the member's
+		// ID.
 		InsecureSkipVerify:    true,
 		VerifyPeerCertificate: func(raw [][]byte, verified [][]*x509.Certificate) error { return verifyServer(members, raw, verified) },
 	}
@@ -85,8 +87,9 @@ func verifyServer(members *x509.CertPool, raw [][]byte, verified [][]*x509.Certi
 	return ErrNoSecret
 }
 
-// issued is a certificate that is made when it is first needed. It never expires: its owner could issue another at any
-// time, so an end would protect nothing, and would make members depend on each other's clocks.
+// issued is a certificate that is made when it is first needed. It never expires: its owner could
+// issue another at any time, so an end would protect nothing, and would make members depend on each
+// other's clocks.
 type issued struct {
 	by       authority
 	newKey   func() (crypto.Signer, error)

@@ -18,8 +18,9 @@ func TokenHash(token string) (t [16]byte) {
 	return t
 }
 
-// TokenFor returns a token with the given hash: the guess if it is right, and otherwise a substitute. The
-// substitute opens the directories of the cluster and joins it, but cannot found the same cluster.
+// TokenFor returns a token with the given hash: the guess if it is right, and otherwise a
+// substitute. The substitute opens the directories of the cluster and joins it, but cannot found
+// the same cluster.
 func TokenFor(hash [16]byte, guess string) string {
 	if TokenHash(guess) == hash {
 		return guess

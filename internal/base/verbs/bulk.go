@@ -5,8 +5,8 @@ import "github.com/replkv/replkv/kv"
 // bulkKeys is the number of keys with a TTL above which a transaction loads them in bulk.
 const bulkKeys = 64
 
-// LoadsInBulk reports whether a valid transaction sets many keys with a TTL. While expiry is behind,
-// members hold such a transaction back longer than other writes.
+// LoadsInBulk reports whether a valid transaction sets many keys with a TTL. While expiry is
+// behind, members hold such a transaction back longer than other writes.
 func LoadsInBulk(t *kv.Txn) bool { return keysWithTTL(t) > bulkKeys }
 
 func keysWithTTL(t *kv.Txn) (n int) {

@@ -2,7 +2,8 @@ package verbs
 
 import "github.com/replkv/replkv/kv"
 
-// These recognize the two kinds of store. Their packages set them, because neither imports the other.
+// These recognize the two kinds of store. Their packages set them, because neither imports the
+// other.
 var (
 	// AsDB returns the ID of a member's cluster, which is zero if it has none yet.
 	AsDB     = func(kv.KV) (cluster [16]byte, ok bool) { return cluster, false }
@@ -19,7 +20,8 @@ type owned struct {
 // ExplainEnd is for the reads and writes of a Tx whose context is done.
 func (o owned) ExplainEnd(err error) error { return o.reruns.explain(err) }
 
-// Serves is described at kv.Snapshot. A client does not know its cluster, so it is taken to have the right one.
+// Serves is described at kv.Snapshot. A client does not know its cluster, so it is taken to have
+// the right one.
 func (o owned) Serves(s kv.KV) (yes, known bool) {
 	if s == o.owner {
 		return true, s != nil

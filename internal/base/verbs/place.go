@@ -10,11 +10,12 @@ import (
 
 // This file has the queue in which Updates wait for a turn.
 //
-// An Update keeps its place until it returns. If the Updates in a long queue gave up their places, each commit would make
-// all of them run again.
+// An Update keeps its place until it returns. If the Updates in a long queue gave up their places,
+// each commit would make all of them run again.
 
-// patience is how long an Update waits before it runs once out of turn, because it may not conflict with those before it.
-// It also limits how long one Update holds up the queue. That Update may be slow, or may have called one that waits.
+// patience is how long an Update waits before it runs once out of turn, because it may not conflict
+// with those before it. It also limits how long one Update holds up the queue. That Update may be
+// slow, or may have called one that waits.
 const patience = 2 * time.Second
 
 // The network time of writesOfPatience writes is added to patience, up to as much again. Before an
@@ -32,7 +33,8 @@ type place struct {
 	granted chan struct{} // closed when the Update gets the turn
 }
 
-// take joins the queue, and waits for the turn for at most limit. The caller keeps its place until it calls leave.
+// take joins the queue, and waits for the turn for at most limit. The caller keeps its place until
+// it calls leave.
 func (t *turn) take(ctx context.Context, limit time.Duration) *place {
 	p := &place{turn: t, joined: time.Now(), granted: make(chan struct{})}
 	t.mu.Lock()
@@ -55,9 +57,10 @@ func (p *place) waits() bool {
 	}
 }
 
-// await waits for the turn, or until ctx is done. It passes over each holder that has had the turn for limit. It also returns
-// if no Update has finished its turn for as long as the caller had been in the queue, because those before it may never finish.
-// That time doubles, so a long queue wastes few runs.
+// await waits for the turn, or until ctx is done. It passes over each holder that has had the turn
+// for limit. It also returns if no Update has finished its turn for as long as the caller had been
+// in the queue, because those before it may never finish. That time doubles, so a long queue wastes
+// few runs.
 func (p *place) await(ctx context.Context, limit time.Duration) {
 	t := p.turn
 	began := time.Now()

@@ -15,7 +15,8 @@ import (
 
 const commitTime = 50 * time.Millisecond
 
-// burst runs n Updates at once, which all read "first". It returns the number of runs, and the time for all.
+// burst runs n Updates at once, which all read "first". It returns the number of runs, and the time
+// for all.
 func burst(t *testing.T, n int, write func(tx *kv.Tx, caller, run int) error) (int, time.Duration) {
 	s := &modelStore{m: kvmodel.New()}
 	slow := Store{Begin: s.Begin, Txn: func(ctx context.Context, txn kv.Txn) (kv.TxnResult, error) {
@@ -66,7 +67,8 @@ func TestUpdatesKeepTheirPlaces(t *testing.T) {
 	}
 }
 
-// TestIndependentUpdatesLeaveTheQueue has Updates that share their first key, but do not conflict with each other.
+// TestIndependentUpdatesLeaveTheQueue has Updates that share their first key, but do not conflict
+// with each other.
 func TestIndependentUpdatesLeaveTheQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, took := burst(t, 200, func(tx *kv.Tx, caller, _ int) error { return tx.Set(fmt.Sprint(caller), nil) })
@@ -76,8 +78,8 @@ func TestIndependentUpdatesLeaveTheQueue(t *testing.T) {
 	})
 }
 
-// TestStuckQueueHoldsNoUpdateBack has an Update that conflicts twice, behind many that wait for it to return, as the
-// callers of a nested Update do.
+// TestStuckQueueHoldsNoUpdateBack has an Update that conflicts twice, behind many that wait for it
+// to return, as the callers of a nested Update do.
 func TestStuckQueueHoldsNoUpdateBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &modelStore{m: kvmodel.New()}

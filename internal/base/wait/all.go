@@ -16,8 +16,8 @@ func All[T, R any](items []T, ask func(T) R) []R {
 	return results
 }
 
-// Each is like All, but yields each item with its result as soon as that arrives. If the loop ends early, the
-// remaining calls go on in the background.
+// Each is like All, but yields each item with its result as soon as that arrives. If the loop ends
+// early, the remaining calls go on in the background.
 func Each[T, R any](items []T, ask func(T) R) iter.Seq2[T, R] {
 	return func(yield func(T, R) bool) {
 		results, done := make([]R, len(items)), make(chan int, len(items))

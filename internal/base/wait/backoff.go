@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Backoff is a pause that doubles from First up to Most. Each is up to a quarter shorter, so that callers that have failed
-// together do not return together.
+// Backoff is a pause that doubles from First up to Most. Each is up to a quarter shorter, so that
+// callers that have failed together do not return together.
 type Backoff struct {
 	First, Most time.Duration
 	last        time.Duration

@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// First returns the result of the first of n attempts that succeeds, or the first error. It begins the next attempt
-// when one fails, or after headStart. It closes the results that come too late. n must be positive.
+// First returns the result of the first of n attempts that succeeds, or the first error. It begins
+// the next attempt when one fails, or after headStart. It closes the results that come too late. n
+// must be positive.
 func First[T io.Closer](ctx context.Context, n int, headStart time.Duration, try func(ctx context.Context, i int) (T, error)) (none T, first error) {
 	type result struct {
 		value T

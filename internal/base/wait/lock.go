@@ -1,8 +1,8 @@
 package wait
 
-// Lock is a mutual exclusion lock that may be held while the disk is slow. Waiting for a sync.Mutex would stop the
-// virtual clock of a test, and with it the holder. Create it with NewLock. To wait for it in a select
-// statement, send to it.
+// Lock is a mutual exclusion lock that may be held while the disk is slow. Waiting for a sync.Mutex
+// would stop the virtual clock of a test, and with it the holder. Create it with NewLock. To wait
+// for it in a select statement, send to it.
 type Lock chan struct{}
 
 // NewLock returns an unlocked Lock.

@@ -11,7 +11,8 @@ type Slots chan struct{}
 
 // ProcessorSlots returns a slot for each processor, and at least two.
 //
-// Dozens of long reads at once would make every other goroutine wait for a processor, and cause an election.
+// Dozens of long reads at once would make every other goroutine wait for a processor, and cause an
+// election.
 func ProcessorSlots() Slots { return make(Slots, max(2, runtime.GOMAXPROCS(0))) }
 
 // take returns false if a context is done first. Nil Slots set no limit.
@@ -39,9 +40,10 @@ var (
 	errAbandoned = errors.New("the caller has stopped waiting")
 )
 
-// OffloadLong is like Offload, for a function that needs a slot only if it turns out to be long. From then on, fn must call
-// proceed regularly, and return its error. That ends fn once its caller has left. It also ends fn if no slot is free, so that
-// the wait holds neither a worker nor what fn has opened. fn then runs again with a slot.
+// OffloadLong is like Offload, for a function that needs a slot only if it turns out to be long.
+// From then on, fn must call proceed regularly, and return its error. That ends fn once its caller
+// has left. It also ends fn if no slot is free, so that the wait holds neither a worker nor what fn
+// has opened. fn then runs again with a slot.
 func OffloadLong[T any](ctx, limit context.Context, p *Pool, slots Slots, fn func(proceed func() error) (T, error)) (T, error) {
 	wanted := func() error {
 		if over(ctx, limit) {

@@ -8,11 +8,11 @@ import (
 )
 
 const (
-	// maxWorkers limits how many functions run at a time. Each may occupy a thread for as long as the
-	// disk hangs, and the runtime ends a process that has 10,000 threads.
+	// maxWorkers limits how many functions run at a time. Each may occupy a thread for as long as
+	// the disk hangs, and the runtime ends a process that has 10,000 threads.
 	maxWorkers = 1024
-	// idleTime is how long a worker waits for another function. Workers are reused, because growing a
-	// new goroutine's stack takes as long as a short read.
+	// idleTime is how long a worker waits for another function. Workers are reused, because growing
+	// a new goroutine's stack takes as long as a short read.
 	idleTime = time.Second
 )
 
@@ -28,9 +28,10 @@ func NewPool(ctx context.Context) *Pool {
 	return &Pool{ctx: ctx, jobs: make(chan func()), workers: make(chan struct{}, maxWorkers)}
 }
 
-// Offload returns the results of fn. If ctx or limit is done first, Offload returns the cause, and fn may keep
-// running. In that case, discard is called with the value if fn succeeds. discard may be nil. limit
-// must end no later than the pool's context. If p is nil, fn runs on a new goroutine. fn does not start if a context is done already.
+// Offload returns the results of fn. If ctx or limit is done first, Offload returns the cause, and
+// fn may keep running. In that case, discard is called with the value if fn succeeds. discard may
+// be nil. limit must end no later than the pool's context. If p is nil, fn runs on a new goroutine.
+// fn does not start if a context is done already.
 func Offload[T any](ctx, limit context.Context, p *Pool, fn func() (T, error), discard func(T)) (T, error) {
 	return OffloadInSlot(ctx, limit, p, nil, fn, discard)
 }

@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// TestHangingFunctions checks that callers return while all workers hang, that the number of workers
-// is limited, and that abandoned results are discarded. synctest checks that the workers end.
+// TestHangingFunctions checks that callers return while all workers hang, that the number of
+// workers is limited, and that abandoned results are discarded. synctest checks that the workers
+// end.
 func TestHangingFunctions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, release := NewPool(t.Context()), make(chan struct{})

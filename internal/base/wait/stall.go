@@ -11,7 +11,8 @@ type Stall struct {
 	patience time.Duration
 }
 
-// CancelOnStall calls cancel with cause when patience has passed without progress. The caller must stop the Stall.
+// CancelOnStall calls cancel with cause when patience has passed without progress. The caller must
+// stop the Stall.
 func CancelOnStall(cancel context.CancelCauseFunc, patience time.Duration, cause error) Stall {
 	return Stall{time.AfterFunc(patience, func() { cancel(cause) }), patience}
 }
@@ -25,9 +26,9 @@ func (s Stall) Allow(d time.Duration) { s.timer.Reset(d) }
 // Stop stops the clock until the next Progress or Allow. It reports whether the clock was running.
 func (s Stall) Stop() bool { return s.timer.Stop() }
 
-// UnlessStalled returns the result of fn, or cause if fn has not called progress for patience, or the cause of ctx.
-// fn runs on its own goroutine, and may outlive the call. That suits the handler of a gRPC stream, whose blocked
-// Send ends only when the handler has returned.
+// UnlessStalled returns the result of fn, or cause if fn has not called progress for patience, or
+// the cause of ctx. fn runs on its own goroutine, and may outlive the call. That suits the handler
+// of a gRPC stream, whose blocked Send ends only when the handler has returned.
 func UnlessStalled(ctx context.Context, patience time.Duration, cause error, fn func(ctx context.Context, progress func()) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

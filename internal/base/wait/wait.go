@@ -1,4 +1,5 @@
-// Package wait waits for time, for a signal, for a lock, for several calls, or for one that may never return.
+// Package wait waits for time, for a signal, for a lock, for several calls, or for one that may
+// never return.
 package wait
 
 import (
@@ -6,8 +7,8 @@ import (
 	"time"
 )
 
-// Pause waits for d, or until wake delivers or ctx is done. Only in the last case does it return an error, which
-// is the cause of ctx. wake may be nil.
+// Pause waits for d, or until wake delivers or ctx is done. Only in the last case does it return an
+// error, which is the cause of ctx. wake may be nil.
 func Pause(ctx context.Context, wake <-chan struct{}, d time.Duration) error {
 	select {
 	case <-time.After(d):

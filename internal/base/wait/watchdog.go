@@ -5,21 +5,22 @@ import (
 	"time"
 )
 
-// Watched is an operation that a Watchdog watches. Its methods are called with the Watchdog's lock held, so they
-// must neither wait for the operation nor call the Watchdog.
+// Watched is an operation that a Watchdog watches. Its methods are called with the Watchdog's lock
+// held, so they must neither wait for the operation nor call the Watchdog.
 type Watched interface {
-	// Progressed reports whether the operation has made progress since the last call. The deadline then starts over.
+	// Progressed reports whether the operation has made progress since the last call. The deadline
+	// then starts over.
 	Progressed() bool
 	// Overdue is called once, when the deadline has passed.
 	Overdue()
 }
 
-// watchdogSteps is the number of consecutive timers that make up a deadline. A single timer would also expire if
-// the process had merely been suspended.
+// watchdogSteps is the number of consecutive timers that make up a deadline. A single timer would
+// also expire if the process had merely been suspended.
 const watchdogSteps = 10
 
-// Watchdog notices an operation that hangs and cannot be cancelled, such as a write to the disk. The zero value is
-// ready. It watches one operation at a time, and allocates only for the first.
+// Watchdog notices an operation that hangs and cannot be cancelled, such as a write to the disk.
+// The zero value is ready. It watches one operation at a time, and allocates only for the first.
 type Watchdog struct {
 	mu    sync.Mutex // protects the fields below
 	timer *time.Timer
@@ -59,7 +60,8 @@ func (w *Watchdog) ring() {
 	}
 }
 
-// Stop must follow each Start. Once it has returned, no method of the operation is running or will be called.
+// Stop must follow each Start. Once it has returned, no method of the operation is running or will
+// be called.
 func (w *Watchdog) Stop() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -1,5 +1,5 @@
-// Package walk lists a range of keys in batches, and ends however fast the range is written. It is generic because
-// package kv imports it.
+// Package walk lists a range of keys in batches, and ends however fast the range is written. It is
+// generic because package kv imports it.
 package walk
 
 import (
@@ -10,12 +10,14 @@ import (
 // Range is kv.Range.
 type Range[R any] interface{ After(key string) R }
 
-// A Walk lists each key that existed at the revision Began, unless the key is deleted before the walk reaches it. It leaves
-// out all keys that were created later, wherever they are in the range, so writers cannot add to its batches. It reads
-// each batch at a new revision, so it may take longer than the store keeps its history.
+// A Walk lists each key that existed at the revision Began, unless the key is deleted before the
+// walk reaches it. It leaves out all keys that were created later, wherever they are in the range,
+// so writers cannot add to its batches. It reads each batch at a new revision, so it may take
+// longer than the store keeps its history.
 type Walk[Item any, R Range[R], Revision ~int64] struct {
-	// Scan yields up to limit items of r at the revision *at. If that is 0, it first sets *at to the member's newest
-	// revision. It waits until the member has atLeast. If both are 0, the read is linearizable.
+	// Scan yields up to limit items of r at the revision *at. If that is 0, it first sets *at to
+	// the member's newest revision. It waits until the member has atLeast. If both are 0, the read
+	// is linearizable.
 	Scan func(r R, atLeast Revision, at *Revision, limit int) iter.Seq2[Item, error]
 	// Describe returns the key of an item, its value, and the revision that created the key.
 	Describe func(Item) (key string, value []byte, created Revision)
@@ -24,7 +26,8 @@ type Walk[Item any, R Range[R], Revision ~int64] struct {
 
 	Rest  R        // has not been listed; the caller may change it between batches
 	Began Revision // defaults to the revision of the first batch
-	// No batch is older than AtLeast or Began. One of them must be a fresh revision if the store's reads may be stale.
+	// No batch is older than AtLeast or Began. One of them must be a fresh revision if the store's
+	// reads may be stale.
 	AtLeast Revision
 	Bytes   int // a batch ends with the item that brings it to this size; 0 means no limit
 
@@ -100,7 +103,8 @@ func (w *Walk[Item, R, Revision]) Each(n int, do func([]Item) error) error {
 	}
 }
 
-// Divide calls do for all items. If that fails, and fewerMayWork accepts the error, it does the same for each half.
+// Divide calls do for all items. If that fails, and fewerMayWork accepts the error, it does the
+// same for each half.
 func Divide[Item any](items []Item, fewerMayWork func(error) bool, do func([]Item) error) error {
 	err := do(items)
 	half := len(items) / 2

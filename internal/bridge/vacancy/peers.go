@@ -5,13 +5,15 @@ import (
 	"time"
 )
 
-// Peers is what the transport does for a member that fills a vacancy. It is not part of that package's API.
+// Peers is what the transport does for a member that fills a vacancy. It is not part of that
+// package's API.
 type Peers interface {
 	// Lost receives a value when a peer has ended or refused a connection.
 	Lost() <-chan struct{}
 	// LostSince reports whether this peer has done so after a time.
 	LostSince(id string, t time.Time) bool
-	// RefusedSince reports whether the latest attempt to connect to a peer was refused, and began after a time.
+	// RefusedSince reports whether the latest attempt to connect to a peer was refused, and began
+	// after a time.
 	RefusedSince(id string, t time.Time) bool
 	// Ask probes a member for its report.
 	Ask(ctx context.Context, id, addr string) (Report, error)
@@ -19,7 +21,8 @@ type Peers interface {
 	Answer(Voter)
 	// Prepare begins to open the connection that carries entries and writes to a peer.
 	Prepare(id string)
-	// Campaign makes raft campaign without a pre-vote, unless may returns false. raft handles no request between the two.
+	// Campaign makes raft campaign without a pre-vote, unless may returns false. raft handles no
+	// request between the two.
 	Campaign(ctx context.Context, may func() bool) bool
 }
 
@@ -27,7 +30,8 @@ type Peers interface {
 type Voter interface {
 	// Report answers Ask.
 	Report(asker string) Report
-	// Supports is called when raft has granted a pre-vote, and reports whether the candidate may be told so.
+	// Supports is called when raft has granted a pre-vote, and reports whether the candidate may be
+	// told so.
 	Supports(candidate Report) bool
 	// Refused is called when the candidate of a term has not got this member's vote.
 	Refused(term uint64)

@@ -1,5 +1,6 @@
-// Package vacancy has what members tell each other when they replace a leader, beyond raft's own requests. Package campaign
-// decides with it, and docs/internals/cluster.md describes the mechanism.
+// Package vacancy has what members tell each other when they replace a leader, beyond raft's own
+// requests. Package campaign decides with it, and docs/internals/cluster.md describes the
+// mechanism.
 package vacancy
 
 // Will says whether a member would campaign. The numbers are part of the protocol between members.
@@ -18,12 +19,13 @@ type Report struct {
 	ID   string
 	Term uint64
 	Will Will
-	// Gone is true if it has found that the leader of Term is gone, and may vote for the member that asks.
+	// Gone is true if it has found that the leader of Term is gone, and may vote for the member
+	// that asks.
 	Gone bool
 	// LogTerm and LogIndex describe the end of its log.
 	LogTerm, LogIndex uint64
 }
 
-// Resigned reports whether r, from the leader of term, shows that it no longer leads, and knows no later election.
-// That is the answer of a process that has started again.
+// Resigned reports whether r, from the leader of term, shows that it no longer leads, and knows no
+// later election. That is the answer of a process that has started again.
 func (r Report) Resigned(term uint64) bool { return r.Term == term && r.Will > Leads }

@@ -1,8 +1,9 @@
-// Package clock defines the times that a state keeps from format 4 on, and how log entries change them.
+// Package clock defines the times that a state keeps from format 4 on, and how log entries change
+// them.
 //
-// The running time is the time that the store has had a leader. Each leader measures its own term with its monotonic
-// clock, and writes that into its entries. So the running time never advances faster than real time, and no wall clock
-// affects it.
+// The running time is the time that the store has had a leader. Each leader measures its own term
+// with its monotonic clock, and writes that into its entries. So the running time never advances
+// faster than real time, and no wall clock affects it.
 package clock
 
 import (
@@ -18,16 +19,18 @@ const MaxMillis = 1 << 43
 type State struct {
 	Running uint64 // the running time, in milliseconds
 	Led     uint64 // the part of Running that belongs to the term of the newest command
-	// Proposed is the wall clock of the newest command's proposer, in Unix milliseconds. Unlike the replicated time, it
-	// recovers from a clock that was far ahead.
+	// Proposed is the wall clock of the newest command's proposer, in Unix milliseconds. Unlike the
+	// replicated time, it recovers from a clock that was far ahead.
 	Proposed uint64
-	// FirstProposed and FirstRevision describe the cluster's first command in format 4. All its backups share them.
+	// FirstProposed and FirstRevision describe the cluster's first command in format 4. All its
+	// backups share them.
 	FirstProposed, FirstRevision uint64
 	// Restored is true from a founding until the first command, which raises the revision.
 	Restored bool
 }
 
-// Advance applies an entry's tenure, and reports whether Running is the present time of that entry's leader.
+// Advance applies an entry's tenure, and reports whether Running is the present time of that
+// entry's leader.
 func (s *State) Advance(t command.Tenure, term uint64) bool {
 	if t.Term != term { // the leader has been elected again since it has read its clock
 		return false
@@ -39,11 +42,12 @@ func (s *State) Advance(t command.Tenure, term uint64) bool {
 	return true
 }
 
-// Since is the running time from which a lease's remaining time counts. It is 0 if the lease is paused: each new leader
-// then gives it all of that time.
+// Since is the running time from which a lease's remaining time counts. It is 0 if the lease is
+// paused: each new leader then gives it all of that time.
 type Since uint64
 
-// Now returns the Since of a lease whose time starts to run in the newest entry. It rounds up, so that no lease ends early.
+// Now returns the Since of a lease whose time starts to run in the newest entry. It rounds up, so
+// that no lease ends early.
 func (s *State) Now() Since { return Since(s.Running + 1) }
 
 // Left returns how much of a lease's logged time remains.

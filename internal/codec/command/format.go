@@ -14,7 +14,8 @@ const (
 	Format2 kv.Format = 2
 	// Format3 names each history, and tells removals by an operator from those for silence.
 	Format3 kv.Format = 3
-	// Format4 has one running time for all leases, raises the revision after a founding, and limits what comparisons read.
+	// Format4 has one running time for all leases, raises the revision after a founding, and limits
+	// what comparisons read.
 	Format4 kv.Format = 4
 	// Format5 keeps the leases of keys with a TTL on disk, without a limit.
 	Format5 kv.Format = 5
@@ -22,18 +23,20 @@ const (
 	NewestFormat = Format5
 )
 
-// The number and total size of the keys that a lease may have in format 2. One deletion has the same limits.
+// The number and total size of the keys that a lease may have in format 2. One deletion has the
+// same limits.
 const (
 	MaxLeaseKeys2     = 100_000
 	MaxLeaseKeyBytes2 = 16 << 20
 )
 
 const (
-	// FoundingGap is how far a founding raises the revision. The old cluster may have carried on after its backup, and
-	// its clients may remember revisions from that time. At a million revisions per second, it would need twelve days
-	// to cross the gap.
+	// FoundingGap is how far a founding raises the revision. The old cluster may have carried on
+	// after its backup, and its clients may remember revisions from that time. At a million
+	// revisions per second, it would need twelve days to cross the gap.
 	FoundingGap = 1_000_000_000_000
-	// MaxFirstRevision limits the effect of Envelope.FirstRevision, so that revisions cannot overflow.
+	// MaxFirstRevision limits the effect of Envelope.FirstRevision, so that revisions cannot
+	// overflow.
 	MaxFirstRevision = 1 << 62
 )
 

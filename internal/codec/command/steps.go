@@ -8,7 +8,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// Steps returns the steps in all branches of a transaction. A nested transaction comes before its own steps.
+// Steps returns the steps in all branches of a transaction. A nested transaction comes before its
+// own steps.
 func Steps(t *kv.Txn) iter.Seq[*kv.Op] {
 	return func(yield func(*kv.Op) bool) { walk(t, yield) }
 }
@@ -34,7 +35,8 @@ func LongestTTL(t *kv.Txn) (ttl time.Duration) {
 	return ttl
 }
 
-// Grows reports whether op may make the state grow. Which branch of a transaction runs is not known until it is applied.
+// Grows reports whether op may make the state grow. Which branch of a transaction runs is not known
+// until it is applied.
 func (op *Op) Grows() bool {
 	if op.Kind == Txn {
 		for step := range Steps(op.Txn) {

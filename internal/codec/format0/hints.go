@@ -11,8 +11,8 @@ import (
 )
 
 // A lease of format 0 has a hint for each key that was put with it. The hint stays when the key is
-// detached, and is then stale. The limits of a lease apply to its hints, and stale hints are removed
-// only from time to time. So a put can fail even though the lease has few keys.
+// detached, and is then stale. The limits of a lease apply to its hints, and stale hints are
+// removed only from time to time. So a put can fail even though the lease has few keys.
 const (
 	maxHints     = 10_000
 	maxHintBytes = 2 << 20
@@ -80,8 +80,8 @@ func (r Rules) BeforeTxn(t *kv.Txn) error {
 	return nil
 }
 
-// MakeRoom removes the stale hints of a lease that has no room for the keys. It must be called before
-// the operation changes anything. It has no effect if the lease does not exist.
+// MakeRoom removes the stale hints of a lease that has no room for the keys. It must be called
+// before the operation changes anything. It has no effect if the lease does not exist.
 func (r Rules) MakeRoom(lease uint64, keys ...string) error {
 	row, err := get(r.Batch, rulesKey(rowHintCount, lease))
 	if row == nil || err != nil {
@@ -142,8 +142,8 @@ func (r Rules) Attached(lease uint64, key string) error {
 	return errors.Join(r.Batch.Set(hintKey(lease, key), nil, nil), r.Batch.Set(rulesKey(rowHintCount, lease), c.encode(), nil))
 }
 
-// Revoked removes the hints of a lease. It deletes them one by one, because many deletions of ranges
-// would slow down all later reads.
+// Revoked removes the hints of a lease. It deletes them one by one, because many deletions of
+// ranges would slow down all later reads.
 func (r Rules) Revoked(lease uint64) error {
 	err := scan(r.Batch, hintKey(lease, ""), hintKey(lease+1, ""), false, func(k, _ []byte) error { return r.Batch.Delete(bytes.Clone(k), nil) })
 	return errors.Join(err, r.Batch.Delete(rulesKey(rowHintCount, lease), nil))

@@ -15,7 +15,8 @@ type Progress struct {
 // progressEvery is the time between two reports.
 const progressEvery = 5 * time.Second
 
-// Begin logs the beginning of a step. total is the number of rows or entries, or 0 if it is unknown.
+// Begin logs the beginning of a step. total is the number of rows or entries, or 0 if it is
+// unknown.
 func Begin(log *slog.Logger, step string, total uint64) *Progress {
 	p := &Progress{log: log.With("step", step), last: time.Now()}
 	if total > 0 {

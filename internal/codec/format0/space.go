@@ -7,8 +7,8 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// slack is the space that a conversion needs in addition to the data, for example for the unused end
-// of a log file.
+// slack is the space that a conversion needs in addition to the data, for example for the unused
+// end of a log file.
 const slack = 32 << 20
 
 // StateSpace returns how much free space it takes to convert the engine in dir. The new state
@@ -36,8 +36,8 @@ func size(fs disk.FS, dir string) (n uint64, err error) {
 	return n, nil
 }
 
-// CheckSpace returns an error that wraps syscall.ENOSPC unless the file system of dir has room for a
-// conversion that needs n bytes. A file system that does not know its size always has room.
+// CheckSpace returns an error that wraps syscall.ENOSPC unless the file system of dir has room for
+// a conversion that needs n bytes. A file system that does not know its size always has room.
 func CheckSpace(fs disk.FS, dir string, n uint64) error {
 	du, err := fs.GetDiskUsage(dir)
 	n += slack

@@ -25,8 +25,8 @@ const (
 // damaged data.
 type State struct {
 	engine
-	// Row and Config are the state row and the configuration, which are encoded as in format 1. They
-	// are nil if no entry was applied.
+	// Row and Config are the state row and the configuration, which are encoded as in format 1.
+	// They are nil if no entry was applied.
 	Row, Config []byte
 }
 
@@ -40,7 +40,8 @@ func OpenState(fs disk.FS, dir string) (_ *State, err error) {
 		s.Config, err = s.get([]byte("\x01config\x00"))
 	}
 	if err == nil {
-		// The format has a command that changes the limits of apply, but no release could propose it.
+		// The format has a command that changes the limits of apply, but no release could propose
+		// it.
 		err = s.space(spaceSetting, func(k, _ []byte) error { return corrupt("unexpected setting %x", k) })
 	}
 	if err != nil {

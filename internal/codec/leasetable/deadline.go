@@ -8,13 +8,16 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file describes the leases that are only on disk. From format 5 on, those are the leases that a TTL has created.
+// This file describes the leases that are only on disk. From format 5 on, those are the leases that
+// a TTL has created.
 
-// Class groups the leases whose TTLs, in milliseconds, have the same number of bits. It is part of the format.
+// Class groups the leases whose TTLs, in milliseconds, have the same number of bits. It is part of
+// the format.
 type Class uint8
 
 const (
-	// Unstarted is the class of the leases whose time does not run yet, because their entry did not tell the time.
+	// Unstarted is the class of the leases whose time does not run yet, because their entry did not
+	// tell the time.
 	Unstarted Class = 0
 	// Classes is above the class of the longest TTL.
 	Classes Class = 45
@@ -51,7 +54,8 @@ type Listing struct {
 
 // Rows reads leases from a state's files, so its methods may wait for the disk.
 type Rows interface {
-	// Find returns leases of any kind, in the order of ids. It returns the zero Lease for one that does not exist.
+	// Find returns leases of any kind, in the order of ids. It returns the zero Lease for one that
+	// does not exist.
 	Find(ids []kv.LeaseID) ([]Lease, error)
 	// FindOnDisk is like Find, but ignores the leases in memory.
 	FindOnDisk(ids []kv.LeaseID) ([]Lease, error)
@@ -76,9 +80,11 @@ type Round struct {
 	Leases, Keys uint64
 }
 
-// Observer learns what apply has committed. Its methods are called while the table is locked, and must not block.
+// Observer learns what apply has committed. Its methods are called while the table is locked, and
+// must not block.
 type Observer interface {
-	// ChangedInMemory is called before the table has the change. there is false if the lease has ended or moved to the disk.
+	// ChangedInMemory is called before the table has the change. there is false if the lease has
+	// ended or moved to the disk.
 	ChangedInMemory(l Lease, there bool)
 	// ChangedOnDisk is called unless the lease has ended. before is zero if the lease is new there.
 	ChangedOnDisk(l Lease, before Listing)

@@ -1,5 +1,6 @@
-// Package leasetable keeps the leases of a state in memory, in a packed form without pointers. The state writes the
-// table, and the leader's timers read it, so that a member holds each lease once. It also describes the leases that are only on disk.
+// Package leasetable keeps the leases of a state in memory, in a packed form without pointers. The
+// state writes the table, and the leader's timers read it, so that a member holds each lease once.
+// It also describes the leases that are only on disk.
 package leasetable
 
 import (
@@ -26,7 +27,8 @@ type Lease struct {
 // Runs reports whether the running time counts against Remaining.
 func (l Lease) Runs() bool { return l.Since != 0 }
 
-// packed is a Lease without its ID, in 24 bytes. The times are in milliseconds, so they reach 34 years.
+// packed is a Lease without its ID, in 24 bytes. The times are in milliseconds, so they reach 34
+// years.
 type packed struct {
 	generation, ttl, remaining, since uint40
 	keyBytes                          uint16
@@ -70,15 +72,16 @@ func (p *packed) unpack(id kv.LeaseID) Lease {
 		Keys: uint64(p.keys), KeyBytes: uint64(p.keyBytes), Own: p.form == own}
 }
 
-// Table is a set of leases. The zero value is empty. Callers of all methods but IsGranted must hold the lock, except that the only
-// goroutine that changes the table may read it without the lock.
+// Table is a set of leases. The zero value is empty. Callers of all methods but IsGranted must hold
+// the lock, except that the only goroutine that changes the table may read it without the lock.
 type Table struct {
 	sync.Mutex
 	rows  collection.Table[kv.LeaseID, packed]
 	large collection.Table[kv.LeaseID, Lease]
 	// Replaced counts the calls of Replace.
 	Replaced int
-	// The state publishes these numbers of leases for readers without the lock. Those from Grant are among those in memory.
+	// The state publishes these numbers of leases for readers without the lock. Those from Grant
+	// are among those in memory.
 	InMemory, FromGrant, OnDisk atomic.Int64
 
 	granted                      int
@@ -172,9 +175,10 @@ func (c Cursor) Done() bool { return c.left == 0 }
 // Start begins a walk.
 func (t *Table) Start() Cursor { return Cursor{t.Len()} }
 
-// Walk visits up to n more leases. The table may change between two calls. Unless it is replaced, the walk visits
-// every lease that exists from its start to its end, and may visit one twice. That holds because the walk begins at the
-// last row, and a deletion only moves the last row to a lower one.
+// Walk visits up to n more leases. The table may change between two calls. Unless it is replaced,
+// the walk visits every lease that exists from its start to its end, and may visit one twice. That
+// holds because the walk begins at the last row, and a deletion only moves the last row to a lower
+// one.
 func (t *Table) Walk(c *Cursor, n int) iter.Seq[Lease] {
 	return func(yield func(Lease) bool) {
 		for c.left = min(c.left, t.Len()); n > 0 && c.left > 0; n-- {

@@ -7,7 +7,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// TestLargeLeases changes one lease back and forth between the packed form and values that are just too large for it.
+// TestLargeLeases changes one lease back and forth between the packed form and values that are just
+// too large for it.
 func TestLargeLeases(t *testing.T) {
 	const most = 1<<40 - 1
 	fits := Lease{ID: 7, Generation: most, TTL: most * time.Millisecond, Remaining: most * time.Millisecond, Since: most, Keys: 255, KeyBytes: 1<<16 - 1, Own: true}

@@ -1,7 +1,9 @@
-// Package txnlimit describes the limits that apply puts on a transaction. They are part of the format.
+// Package txnlimit describes the limits that apply puts on a transaction. They are part of the
+// format.
 //
-// The result of an entry says only that a transaction was too large. So a member knows which limit that was only if it
-// has run the transaction outside of the log, as it does if the transaction only reads.
+// The result of an entry says only that a transaction was too large. So a member knows which limit
+// that was only if it has run the transaction outside of the log, as it does if the transaction
+// only reads.
 package txnlimit
 
 import (
@@ -18,8 +20,8 @@ const (
 	ResponseBytes = 1 << 20
 	RangeKeys     = 100_000
 	RangeBytes    = 16 << 20
-	// ReadBytes leaves room for the largest ranges and response, so that only comparisons of values, or many passes
-	// over deleted keys, reach it.
+	// ReadBytes leaves room for the largest ranges and response, so that only comparisons of
+	// values, or many passes over deleted keys, reach it.
 	ReadBytes = 32 << 20
 	DeadKeys  = 1_000_000 // up to format 1
 

@@ -7,8 +7,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// Answers holds the results of the lookups and requests that a member has made in one round of decisions. It begins empty,
-// and Next returns a step that asks for each result it needs.
+// Answers holds the results of the lookups and requests that a member has made in one round of
+// decisions. It begins empty, and Next returns a step that asks for each result it needs.
 type Answers struct {
 	Resolved *ResolvedJoin
 	Peers    []PeerInfo
@@ -46,12 +46,12 @@ type PeerInfo struct {
 
 func (p *PeerInfo) hasCluster() bool { return p.Cluster != [16]byte{} }
 
-// ArchiveStatus is what an empty member knows about the backup archive that it would restore from. The numeric values are
-// sent to peers, so they must not change.
+// ArchiveStatus is what an empty member knows about the backup archive that it would restore from.
+// The numeric values are sent to peers, so they must not change.
 type ArchiveStatus uint32
 
-// These are the values of ArchiveStatus: the member is not configured to restore, it has not been able to list the archive,
-// no cluster has used the archive, or the archive has data.
+// These are the values of ArchiveStatus: the member is not configured to restore, it has not been
+// able to list the archive, no cluster has used the archive, or the archive has data.
 const (
 	NoArchive ArchiveStatus = iota
 	UnlistedArchive
@@ -67,8 +67,8 @@ func (a ArchiveStatus) String() string {
 // ArchiveListing is the outcome of an attempt to list the backup archive.
 type ArchiveListing struct{ Err error }
 
-// RestoreProgress says how far this member's restore from the archive has come. It is zero until the step CheckRestore has
-// been taken in this round.
+// RestoreProgress says how far this member's restore from the archive has come. It is zero until
+// the step CheckRestore has been taken in this round.
 type RestoreProgress uint8
 
 // These are the values of RestoreProgress.
@@ -78,7 +78,8 @@ const (
 	RestoreHasData
 )
 
-// unprobed returns those of addrs that have not been probed in this round, without duplicates and without the address own.
+// unprobed returns those of addrs that have not been probed in this round, without duplicates and
+// without the address own.
 func (a *Answers) unprobed(own string, addrs []string) (out []string) {
 	for _, addr := range addrs {
 		_, silent := a.Silent[addr]
@@ -102,8 +103,9 @@ func addresses(peers []PeerInfo) (addrs []string) {
 	return addrs
 }
 
-// bootstrapObstacle returns why the empty peer p keeps this member from bootstrapping a cluster, or "". own is the status
-// of this member's archive. All members must agree on it, so that one with the wrong archive cannot start an empty cluster.
+// bootstrapObstacle returns why the empty peer p keeps this member from bootstrapping a cluster, or
+// "". own is the status of this member's archive. All members must agree on it, so that one with
+// the wrong archive cannot start an empty cluster.
 func (p *PeerInfo) bootstrapObstacle(own ArchiveStatus) string {
 	switch {
 	case p.Restoring:

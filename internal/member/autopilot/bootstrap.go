@@ -14,22 +14,25 @@ import (
 
 // This file decides whether empty members bootstrap a new cluster.
 //
-// DNS answers change over time, so bootstrapping from a name takes three steps. A replica takes each step only once all the
-// others have taken the previous one:
+// DNS answers change over time, so bootstrapping from a name takes three steps. A replica takes
+// each step only once all the others have taken the previous one:
 //
-//  1. It announces a proposal, which is a hash of all replicas that it has found. That hash becomes the history ID.
+//  1. It announces a proposal, which is a hash of all replicas that it has found. That hash becomes
+//     the history ID.
 //  2. It promises to take part in that bootstrap, and records the promise on its disk.
-//  3. It writes the first log entry, if it is among the first Settings.Voters replicas by ID. The others join later.
+//  3. It writes the first log entry, if it is among the first Settings.Voters replicas by ID. The
+//     others join later.
 //
-// A promise can be given up after a while, because a cluster acknowledges nothing before enough members vote. The first
-// entry cannot be taken back while raft runs, so an initial member that is left alone must restart.
+// A promise can be given up after a while, because a cluster acknowledges nothing before enough
+// members vote. The first entry cannot be taken back while raft runs, so an initial member that is
+// left alone must restart.
 
-// MinBootstrapVoters is the fewest voters that may bootstrap a cluster from a DNS name. It keeps one or two replicas that
-// find no others from assuming that they are the whole application.
+// MinBootstrapVoters is the fewest voters that may bootstrap a cluster from a DNS name. It keeps
+// one or two replicas that find no others from assuming that they are the whole application.
 const MinBootstrapVoters = 3
 
-// bootstrapView is what an empty replica has found out about the other replicas by resolving Settings.Join and probing the
-// addresses.
+// bootstrapView is what an empty replica has found out about the other replicas by resolving
+// Settings.Join and probing the addresses.
 type bootstrapView struct {
 	self         PeerInfo
 	others       []PeerInfo // one for each process
@@ -69,7 +72,8 @@ type bootstrapDecision struct {
 	waitReason         string      // why the bootstrap cannot proceed yet
 }
 
-// initialVoters returns the initial voters of the peer's cluster, or nil if the peer has not written the first log entry.
+// initialVoters returns the initial voters of the peer's cluster, or nil if the peer has not
+// written the first log entry.
 func (p *PeerInfo) initialVoters() []kv.Member {
 	if !p.hasCluster() {
 		return nil
@@ -85,8 +89,8 @@ func (v *bootstrapView) decide() (f bootstrapDecision) {
 			return bootstrapDecision{voters: p.initialVoters(), begun: true}
 		}
 	}
-	// With an archive, the other replicas cannot act on the promises until the replica with the lowest ID has decided
-	// whether to restore.
+	// With an archive, the other replicas cannot act on the promises until the replica with the
+	// lowest ID has decided whether to restore.
 	if promised && v.promisedWith != nil && v.allPromised(v.promisedWith) && (v.self.Archive == NoArchive || v.promisedWith[0].ID == v.self.ID) {
 		return bootstrapDecision{voters: initialVoters(v.promisedWith, v.self.Voters)}
 	}
@@ -144,16 +148,17 @@ func (v *bootstrapView) obstacle() string {
 	return ""
 }
 
-// mayIgnoreUnreachable reports whether empty members may restore from the archive although some addresses do not answer.
-// Members may be running there, and a cluster that cannot reach the archive writes no liveness markers. But fewer than a
-// majority of the voters cannot have a quorum. An empty bootstrap never ignores an address, because nothing would show that
-// it had replaced existing data.
+// mayIgnoreUnreachable reports whether empty members may restore from the archive although some
+// addresses do not answer. Members may be running there, and a cluster that cannot reach the
+// archive writes no liveness markers. But fewer than a majority of the voters cannot have a quorum.
+// An empty bootstrap never ignores an address, because nothing would show that it had replaced
+// existing data.
 func mayIgnoreUnreachable(archive ArchiveStatus, voters, answering, silent int) bool {
 	return archive == UsedArchive && answering >= voters && silent <= voters/2
 }
 
-// restoreQuorumHint returns the end of an error message about unreachable addresses. It says how many members must answer
-// before a restore begins.
+// restoreQuorumHint returns the end of an error message about unreachable addresses. It says how
+// many members must answer before a restore begins.
 func restoreQuorumHint(archive ArchiveStatus, voters int) string {
 	if archive != UsedArchive {
 		return ""
@@ -161,8 +166,8 @@ func restoreQuorumHint(archive ArchiveStatus, voters int) string {
 	return fmt.Sprintf("; a restore begins once %d founders answer and at most %d do not", voters, voters/2)
 }
 
-// smallClusterHint returns the end of an error message about too few replicas. It says how to configure a cluster of one or
-// two.
+// smallClusterHint returns the end of an error message about too few replicas. It says how to
+// configure a cluster of one or two.
 func (v *bootstrapView) smallClusterHint() string {
 	switch len(v.others) {
 	case 0:
@@ -173,7 +178,8 @@ func (v *bootstrapView) smallClusterHint() string {
 	return ""
 }
 
-// allPromised reports whether all other participants have promised to join the same bootstrap as this replica.
+// allPromised reports whether all other participants have promised to join the same bootstrap as
+// this replica.
 func (v *bootstrapView) allPromised(participants []PeerInfo) bool {
 	return !slices.ContainsFunc(participants, func(f PeerInfo) bool {
 		return f.ID != v.self.ID && !slices.ContainsFunc(v.others, func(p PeerInfo) bool { return p.ID == f.ID && p.Lineage == v.self.Lineage })
@@ -187,8 +193,8 @@ func initialVoters(sorted []PeerInfo, n int) (voters []kv.Member) {
 	return voters
 }
 
-// deriveHistoryID hashes the sorted participants of a bootstrap into the new cluster's history ID. The result is random,
-// because each process ID is.
+// deriveHistoryID hashes the sorted participants of a bootstrap into the new cluster's history ID.
+// The result is random, because each process ID is.
 func deriveHistoryID(sorted []PeerInfo) [16]byte {
 	b := []byte("replkv lineage v1")
 	for _, p := range sorted {
@@ -198,9 +204,9 @@ func deriveHistoryID(sorted []PeerInfo) [16]byte {
 	return [16]byte(sum[:])
 }
 
-// bootstrapBlockers describes the members in Settings.List that keep this member from bootstrapping the cluster, and also
-// returns those that do not answer. All members must have the same list, so that two overlapping groups cannot bootstrap
-// two clusters at the same time.
+// bootstrapBlockers describes the members in Settings.List that keep this member from bootstrapping
+// the cluster, and also returns those that do not answer. All members must have the same list, so
+// that two overlapping groups cannot bootstrap two clusters at the same time.
 func (r *decisionRound) bootstrapBlockers(peers []PeerInfo) (out []string, silent []kv.Member) {
 	for _, m := range r.List {
 		if m.ID == r.ID {
@@ -228,9 +234,9 @@ func sortedByID(members []kv.Member) []kv.Member {
 	return slices.SortedFunc(slices.Values(members), func(a, b kv.Member) int { return cmp.Compare(a.ID, b.ID) })
 }
 
-// chooseClusterToJoin returns the running members that an empty member may ask to join. If they belong to several clusters
-// or history IDs, and only one of those has a leader, it returns the members of that one. Otherwise such a conflict is an
-// error.
+// chooseClusterToJoin returns the running members that an empty member may ask to join. If they
+// belong to several clusters or history IDs, and only one of those has a leader, it returns the
+// members of that one. Otherwise such a conflict is an error.
 func chooseClusterToJoin(running []PeerInfo, byLeader bool) ([]PeerInfo, error) {
 	for _, p := range running {
 		i := slices.IndexFunc(running, func(q PeerInfo) bool { return !SameHistory(p.Cluster, p.Lineage, q.Cluster, q.Lineage) })
@@ -246,9 +252,9 @@ func chooseClusterToJoin(running []PeerInfo, byLeader bool) ([]PeerInfo, error) 
 	return running, nil
 }
 
-// confirmInitialMember lets an initial member of a new cluster vote, once a majority of the initial members report that
-// they have never had more data than the cluster began with. If the others belong to a different cluster, this member is
-// misconfigured, and stops.
+// confirmInitialMember lets an initial member of a new cluster vote, once a majority of the initial
+// members report that they have never had more data than the cluster began with. If the others
+// belong to a different cluster, this member is misconfigured, and stops.
 func (r *decisionRound) confirmInitialMember() (_ Step, due bool) {
 	if r.Unconfirmed == "" || r.HasData || !r.isVoter(r.ID) {
 		return Step{}, false
@@ -259,7 +265,8 @@ func (r *decisionRound) confirmInitialMember() (_ Step, due bool) {
 		switch {
 		case !p.hasCluster():
 		case p.Cluster != r.Cluster && r.Lineage != [16]byte{}:
-			// All initial members have promised to join this bootstrap, so this peer is not one of them.
+			// All initial members have promised to join this bootstrap, so this peer is not one of
+			// them.
 		case p.Cluster != r.Cluster:
 			wrong[p.ID], elsewhere = true, elsewhere || p.HasData
 		case !p.HasData && r.isVoter(p.ID):
@@ -276,9 +283,9 @@ func (r *decisionRound) confirmInitialMember() (_ Step, due bool) {
 	return Step{}, false
 }
 
-// bootstrapAbandoned reports whether this initial member should give up its cluster: it has never got beyond the first log
-// entry, most other initial members have been unreachable for ReplaceAfter, and there are enough other replicas for a new
-// bootstrap.
+// bootstrapAbandoned reports whether this initial member should give up its cluster: it has never
+// got beyond the first log entry, most other initial members have been unreachable for
+// ReplaceAfter, and there are enough other replicas for a new bootstrap.
 func (r *decisionRound) bootstrapAbandoned() bool {
 	if r.Search != ByName || r.Lineage == [16]byte{} {
 		return false
@@ -298,9 +305,9 @@ func (r *decisionRound) bootstrapAbandoned() bool {
 	return trueFor(&r.notes.abandonedSince, alone, r.Now) > r.ReplaceAfter
 }
 
-// joinedDeadCluster reports whether this member has joined a cluster without receiving any data, and that cluster has been
-// unreachable for ReplaceAfter. The member must then start empty. Otherwise the other replicas would treat it as a
-// survivor, and never restore from the archive.
+// joinedDeadCluster reports whether this member has joined a cluster without receiving any data,
+// and that cluster has been unreachable for ReplaceAfter. The member must then start empty.
+// Otherwise the other replicas would treat it as a survivor, and never restore from the archive.
 func (r *decisionRound) joinedDeadCluster() bool {
 	survives := func(p PeerInfo) bool { return r.sameHistoryAs(&p) && (len(p.Members) > 0 || p.Leader.ID != "") }
 	others := r.others()

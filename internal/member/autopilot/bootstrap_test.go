@@ -75,7 +75,8 @@ func TestFounding(t *testing.T) {
 	}
 }
 
-// TestSilentAddresses asks the first of some empty replicas for its step, once all of them have promised. Further addresses are silent.
+// TestSilentAddresses asks the first of some empty replicas for its step, once all of them have
+// promised. Further addresses are silent.
 func TestSilentAddresses(t *testing.T) {
 	for _, c := range []struct {
 		archive                   ArchiveStatus

@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// Row is what the leader knows about the role and the health of one member, which may be the leader itself.
+// Row is what the leader knows about the role and the health of one member, which may be the leader
+// itself.
 type Row struct {
 	ID, Zone           string
 	Self, Voter, Spare bool
@@ -19,8 +20,8 @@ type Row struct {
 	Behind   bool   // it is not keeping up with the log at the moment
 	DiskFull bool   // it answers, but refuses log entries for lack of disk space
 	Gone     bool   // it is down: it has not answered for a few election timeouts
-	// Silent is true if the member has not answered for Settings.ReplaceAfter. Lagging is true if it has not kept up with
-	// the log for that long.
+	// Silent is true if the member has not answered for Settings.ReplaceAfter. Lagging is true if
+	// it has not kept up with the log for that long.
 	Silent, Lagging bool
 	Unlisted        bool // the cluster's DNS name no longer resolves to it
 }
@@ -43,7 +44,8 @@ func (t Table) find(id string) (Row, bool) {
 	return Row{}, false
 }
 
-// Change is one membership change for the leader to make. The zero value means that there is nothing to do.
+// Change is one membership change for the leader to make. The zero value means that there is
+// nothing to do.
 type Change struct {
 	Kind     ChangeKind
 	ID       string
@@ -58,21 +60,22 @@ const (
 	PromoteSpare
 	Demote      // turn a voter into a spare; a leader first transfers its leadership
 	RemoveSpare // remove a spare that does not answer; its data directory may join again
-	// RecordPlan stores in the replicated state that the spare will replace the voter Change.Replaces. DropPlan deletes
-	// that record.
+	// RecordPlan stores in the replicated state that the spare will replace the voter
+	// Change.Replaces. DropPlan deletes that record.
 	RecordPlan
 	DropPlan
 	RemoveReplaced // permanently remove the voter Change.Replaces
 )
 
-// NextChange returns the next membership change for the leader to make. want is the desired number of voters
-// (Settings.Voters), or 0 if the leader does not maintain one.
+// NextChange returns the next membership change for the leader to make. want is the desired number
+// of voters (Settings.Voters), or 0 if the leader does not maintain one.
 //
-// If want is set, each change follows from the table alone. A replacement is promoted before the old voter is demoted, so a
-// new leader needs no recorded plan to finish: it finds one voter too many.
+// If want is set, each change follows from the table alone. A replacement is promoted before the
+// old voter is demoted, so a new leader needs no recorded plan to finish: it finds one voter too
+// many.
 //
-// A voter that is down, and to which the name no longer resolves, loses its vote at once. That is safe, because it stays a
-// spare until Settings.ReplaceAfter has passed.
+// A voter that is down, and to which the name no longer resolves, loses its vote at once. That is
+// safe, because it stays a spare until Settings.ReplaceAfter has passed.
 func NextChange(t Table, want int) Change {
 	if i := slices.IndexFunc(t, func(r Row) bool { return r.ToBeVoter && r.canBePromoted() }); i >= 0 {
 		return Change{Kind: PromoteJoiner, ID: t[i].ID}
@@ -94,7 +97,8 @@ func NextChange(t Table, want int) Change {
 	return t.continueReplacement(false)
 }
 
-// demotionPriority ranks voters by how urgently they should lose their vote. A higher value is more urgent.
+// demotionPriority ranks voters by how urgently they should lose their vote. A higher value is more
+// urgent.
 type demotionPriority int
 
 const (
@@ -119,8 +123,9 @@ func (r Row) demotionPriority() demotionPriority {
 	return healthyVoter
 }
 
-// voterToDemote returns the voter in the worst condition, and among equals the one in the most crowded zone. After that, it
-// prefers a follower, because the leader would first have to transfer its leadership, and then the newest member.
+// voterToDemote returns the voter in the worst condition, and among equals the one in the most
+// crowded zone. After that, it prefers a follower, because the leader would first have to transfer
+// its leadership, and then the newest member.
 func (t Table) voterToDemote() Row {
 	follower := func(r Row) int { return map[bool]int{false: 1}[r.Self] }
 	newest := slices.Clone(t)
@@ -130,7 +135,8 @@ func (t Table) voterToDemote() Row {
 	})
 }
 
-// spareToPromote returns the oldest spare that may be promoted, in the zone that has the fewest of these voters.
+// spareToPromote returns the oldest spare that may be promoted, in the zone that has the fewest of
+// these voters.
 func (t Table) spareToPromote(voters Table) (Row, bool) {
 	spares := t.filter(func(r Row) bool { return r.Spare && r.canBePromoted() })
 	if len(spares) == 0 {
@@ -139,9 +145,9 @@ func (t Table) spareToPromote(voters Table) (Row, bool) {
 	return slices.MinFunc(spares, func(a, b Row) int { return cmp.Compare(voters.zonePenalty(a), voters.zonePenalty(b)) }), true
 }
 
-// continueReplacement returns the change that advances or cancels a recorded plan to replace a voter by a spare. Without
-// Settings.Voters, the plan must be in the replicated state, because a new leader could not otherwise tell whether the
-// spare has already been promoted for that voter.
+// continueReplacement returns the change that advances or cancels a recorded plan to replace a
+// voter by a spare. Without Settings.Voters, the plan must be in the replicated state, because a
+// new leader could not otherwise tell whether the spare has already been promoted for that voter.
 func (t Table) continueReplacement(mayBegin bool) Change {
 	i := slices.IndexFunc(t, func(r Row) bool { return r.Replaces != "" })
 	if i < 0 {
@@ -157,8 +163,8 @@ func (t Table) continueReplacement(mayBegin bool) Change {
 	return c
 }
 
-// planReplacement returns the change which records that the newest promotable spare will replace the newest voter that has
-// stopped answering.
+// planReplacement returns the change which records that the newest promotable spare will replace
+// the newest voter that has stopped answering.
 func (t Table) planReplacement() Change {
 	spares, silent := t.filter(func(r Row) bool { return r.Spare && r.canBePromoted() }), t.filter(func(r Row) bool { return r.Voter && r.Silent })
 	if len(spares) == 0 || len(silent) == 0 {

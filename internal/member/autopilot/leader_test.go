@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// tableOf reads words such as "a:self,stopping@zone". A member is a fit voter unless it says otherwise.
+// tableOf reads words such as "a:self,stopping@zone". A member is a fit voter unless it says
+// otherwise.
 func tableOf(text string) (t Table) {
 	for word := range strings.FieldsSeq(text) {
 		word, zone, _ := strings.Cut(word, "@")

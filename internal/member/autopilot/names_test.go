@@ -37,7 +37,8 @@ func TestBelongs(t *testing.T) {
 	}
 }
 
-// TestBelongsWithAMembersID covers a newcomer that has the ID of a voter, and whose name also stands for one other voter.
+// TestBelongsWithAMembersID covers a newcomer that has the ID of a voter, and whose name also
+// stands for one other voter.
 func TestBelongsWithAMembersID(t *testing.T) {
 	members := []kv.Member{{ID: "a", Addr: "a:1"}, {ID: "b", Addr: "b:1"}, {ID: "c", Addr: "c:1"}}
 	named, gone := ResolvedName{Members: []string{"a", "b"}}, ResolvedName{Failed: true}

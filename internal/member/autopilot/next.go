@@ -16,7 +16,8 @@ import (
 type Action uint8
 
 const (
-	// These actions gather information. The caller adds the result to the Answers, and calls Next again.
+	// These actions gather information. The caller adds the result to the Answers, and calls Next
+	// again.
 
 	ResolveJoin           Action = iota + 1 // resolve the names in Settings.Join
 	UseResolvedAddr                         // adopt ResolvedJoin.OwnAddr as the member's address
@@ -47,7 +48,8 @@ const (
 	ReportOthers // report in Step.Why whether another cluster runs under the same DNS name or in the same list
 )
 
-// Asks reports whether the action only gathers information, so that Next must be called again in the same round.
+// Asks reports whether the action only gathers information, so that Next must be called again in
+// the same round.
 func (a Action) Asks() bool { return a < Idle }
 
 // Step is the result of Next: an action for the member to take, and its arguments.
@@ -60,7 +62,8 @@ type Step struct {
 	Lineage [16]byte
 }
 
-// Notes is the memory that Next keeps from one round to the next. It is not persisted, so a restart loses it.
+// Notes is the memory that Next keeps from one round to the next. It is not persisted, so a restart
+// loses it.
 type Notes struct {
 	Sees      [16]byte         // the bootstrap proposal; the caller copies it to Standing.Sees
 	Suspected bool             // the caller copies it to Standing.Suspected after a RejectionPoll
@@ -90,8 +93,8 @@ type decisionRound struct {
 	answers *Answers
 }
 
-// Next returns the next step that a member takes to find, join or stay in its cluster. The caller keeps the returned notes,
-// unless the step only gathers information (Action.Asks).
+// Next returns the next step that a member takes to find, join or stay in its cluster. The caller
+// keeps the returned notes, unless the step only gathers information (Action.Asks).
 func Next(m *LocalMember, n Notes, a *Answers) (Step, Notes) {
 	r := &decisionRound{m, n, a}
 	trueFor(&r.notes.leaderlessSince, m.Leader == "", m.Now)
@@ -103,8 +106,8 @@ func Next(m *LocalMember, n Notes, a *Answers) (Step, Notes) {
 	return step, r.notes
 }
 
-// trueFor returns for how long a condition has been true without interruption. It keeps the start of that period in
-// *began.
+// trueFor returns for how long a condition has been true without interruption. It keeps the start
+// of that period in *began.
 func trueFor(began *time.Time, holds bool, now time.Time) time.Duration {
 	if !holds {
 		*began = time.Time{}
@@ -119,7 +122,8 @@ func trueFor(began *time.Time, holds bool, now time.Time) time.Duration {
 func (r *decisionRound) next() Step {
 	state := r.State()
 	if r.Addr == "" {
-		// The member must find its own address. One that has a cluster can follow its leader in the meantime.
+		// The member must find its own address. One that has a cluster can follow its leader in the
+		// meantime.
 		switch name := r.answers.Resolved; {
 		case name == nil:
 			return Step{Action: ResolveJoin}
@@ -148,15 +152,17 @@ func (r *decisionRound) next() Step {
 	return r.memberStep(state)
 }
 
-// discoverByName returns the step of an empty member that finds its peers through DNS. It joins replicas that have data. If
-// there are none, it bootstraps a cluster with all replicas, as bootstrap.go describes.
+// discoverByName returns the step of an empty member that finds its peers through DNS. It joins
+// replicas that have data. If there are none, it bootstraps a cluster with all replicas, as
+// bootstrap.go describes.
 func (r *decisionRound) discoverByName() Step {
 	if r.answers.Resolved == nil {
 		return Step{Action: ResolveJoin}
 	}
 	addrs := slices.Clone(r.answers.Resolved.Addrs)
 	for _, p := range r.notes.promisedWith {
-		// The other participants may have bootstrapped the cluster, and been removed from DNS since.
+		// The other participants may have bootstrapped the cluster, and been removed from DNS
+		// since.
 		addrs = append(addrs, p.Addr)
 	}
 	if addrs = r.answers.unprobed(r.Addr, addrs); len(addrs) > 0 {
@@ -186,7 +192,8 @@ func (r *decisionRound) discoverByName() Step {
 	case unpromised && (r.Lineage == [16]byte{} || waited > r.timeout(timeouts.KeepPromise)):
 		r.notes.promisedWith, r.notes.agreedSince = f.participants, (time.Time{})
 		if f.ignoresUnreachable {
-			// The unreachable addresses must be checked again in each round, so do not remember the participants.
+			// The unreachable addresses must be checked again in each round, so do not remember the
+			// participants.
 			r.notes.promisedWith = nil
 		}
 		return Step{Action: Promise, Lineage: f.proposal}
@@ -194,10 +201,10 @@ func (r *decisionRound) discoverByName() Step {
 	return waitFor("a new cluster is founded once all replicas of %s answer that they are empty: %s", strings.Join(r.Join, ", "), f.waitReason)
 }
 
-// discoverByList returns the step of an empty member that has a static list of peers. It joins listed members that have
-// data. It bootstraps a cluster only if every listed member answers, has no data, and has the same list. A majority is not
-// enough, because the unreachable member may be the one with the data. Only a restore from the archive may ignore some
-// unreachable members.
+// discoverByList returns the step of an empty member that has a static list of peers. It joins
+// listed members that have data. It bootstraps a cluster only if every listed member answers, has
+// no data, and has the same list. A majority is not enough, because the unreachable member may be
+// the one with the data. Only a restore from the archive may ignore some unreachable members.
 func (r *decisionRound) discoverByList() Step {
 	if step, due := r.probeAll(); due {
 		return step
@@ -229,8 +236,8 @@ func (r *decisionRound) discoverByList() Step {
 	return Step{Action: Found, Voters: r.List}
 }
 
-// join returns the step that asks the running members to add this one. If they belong to different clusters and none is
-// clearly the right one, the step has an error instead.
+// join returns the step that asks the running members to add this one. If they belong to different
+// clusters and none is clearly the right one, the step has an error instead.
 func (r *decisionRound) join(running []PeerInfo) Step {
 	running, err := chooseClusterToJoin(running, r.Voters > 0)
 	if err != nil {
@@ -239,10 +246,12 @@ func (r *decisionRound) join(running []PeerInfo) Step {
 	return Step{Action: Join, Addrs: addresses(running)}
 }
 
-// archiveListInterval is how often an empty member lists the backup archive that it would restore from.
+// archiveListInterval is how often an empty member lists the backup archive that it would restore
+// from.
 const archiveListInterval = 3 * time.Second
 
-// archiveListingDue notes the outcome of this round's listing of the archive, if any, and reports whether to list it again.
+// archiveListingDue notes the outcome of this round's listing of the archive, if any, and reports
+// whether to list it again.
 func (r *decisionRound) archiveListingDue() bool {
 	if l := r.answers.Archive; l != nil {
 		r.notes.archiveListedAt, r.notes.archiveErr = r.Now, l.Err
@@ -250,9 +259,10 @@ func (r *decisionRound) archiveListingDue() bool {
 	return r.Restores && !r.Restoring && r.answers.Restore == 0 && r.Now.Sub(r.notes.archiveListedAt) >= archiveListInterval
 }
 
-// restoreStep returns a step if the member must restore from the archive, or wait for that decision, instead of
-// bootstrapping an empty cluster. Only the initial member with the lowest ID decides. founders are the initial members
-// sorted by ID, or nil if they are not ready. begun is true if the first of them has already bootstrapped the cluster.
+// restoreStep returns a step if the member must restore from the archive, or wait for that
+// decision, instead of bootstrapping an empty cluster. Only the initial member with the lowest ID
+// decides. founders are the initial members sorted by ID, or nil if they are not ready. begun is
+// true if the first of them has already bootstrapped the cluster.
 func (r *decisionRound) restoreStep(founders []kv.Member, begun bool) (_ Step, ok bool) {
 	switch progress := r.answers.Restore; {
 	case progress == RestoreHasData:
@@ -273,9 +283,9 @@ func (r *decisionRound) restoreStep(founders []kv.Member, begun bool) (_ Step, o
 	return waitFor("%s decides whether the new cluster begins with the data in the archive", founders[0].ID), true
 }
 
-// rejoinStep returns the step of a member whose data directory the cluster has rejected. It asks the members that know a
-// leader to add the directory again. If its data has no history ID, it stops instead, because it cannot prove that the data
-// belongs to their cluster.
+// rejoinStep returns the step of a member whose data directory the cluster has rejected. It asks
+// the members that know a leader to add the directory again. If its data has no history ID, it
+// stops instead, because it cannot prove that the data belongs to their cluster.
 func (r *decisionRound) rejoinStep() Step {
 	if r.Lineage == [16]byte{} && !r.AtMostFirstEntry {
 		return Step{Action: Retire, Why: r.Out}
@@ -287,10 +297,10 @@ func (r *decisionRound) rejoinStep() Step {
 	return Step{Action: Rejoin, Peers: filterPeers(r.others(), func(p *PeerInfo) bool { return r.sameHistoryAs(p) && p.Leader.ID != "" })}
 }
 
-// memberStep returns the step of a member that has a cluster, in the states Joining to Suspect. The leader chooses its
-// role, so there is little to do while the cluster works. Without a leader, the member probes the others to find those that
-// have moved. It also asks whether it is still a member (rejections.go), because raft does not notify a follower of its
-// removal.
+// memberStep returns the step of a member that has a cluster, in the states Joining to Suspect. The
+// leader chooses its role, so there is little to do while the cluster works. Without a leader, the
+// member probes the others to find those that have moved. It also asks whether it is still a member
+// (rejections.go), because raft does not notify a follower of its removal.
 func (r *decisionRound) memberStep(state MemberState) Step {
 	leaderless := trueFor(&r.notes.leaderlessSince, r.Leader == "", r.Now)
 	longLeaderless := leaderless > r.timeout(timeouts.Leaderless)
@@ -319,8 +329,9 @@ func (r *decisionRound) memberStep(state MemberState) Step {
 	return Step{Action: Idle}
 }
 
-// steadyStateStep returns the step of a member in a working cluster. A leader periodically looks for replicas with another
-// history ID, because two clusters under one DNS name would otherwise never notice each other.
+// steadyStateStep returns the step of a member in a working cluster. A leader periodically looks
+// for replicas with another history ID, because two clusters under one DNS name would otherwise
+// never notice each other.
 func (r *decisionRound) steadyStateStep() Step {
 	switch {
 	case r.Gate == GateClosed && r.NotReadyReason != "":
@@ -343,8 +354,8 @@ func (r *decisionRound) steadyStateStep() Step {
 	return Step{Action: ReportOthers}
 }
 
-// scanList periodically looks for members in Settings.List that belong to another cluster, for example because they once
-// ran as single stores.
+// scanList periodically looks for members in Settings.List that belong to another cluster, for
+// example because they once ran as single stores.
 func (r *decisionRound) scanList() Step {
 	every := timeouts.ScanName
 	if len(r.Members) < len(r.List) {
@@ -373,8 +384,8 @@ func (r *decisionRound) scanList() Step {
 	return Step{Action: Idle}
 }
 
-// unprobedNonMembers returns those of addrs that belong to no member of the cluster, and have not been probed in this
-// round.
+// unprobedNonMembers returns those of addrs that belong to no member of the cluster, and have not
+// been probed in this round.
 func (r *decisionRound) unprobedNonMembers(addrs []string) []string {
 	return slices.DeleteFunc(r.answers.unprobed(r.Addr, addrs), func(addr string) bool {
 		return slices.ContainsFunc(r.Members, func(m kv.Member) bool { return m.Addr == addr })
@@ -386,8 +397,8 @@ func (r *decisionRound) hasOtherHistory(p *PeerInfo) bool {
 	return p.hasCluster() && p.HasData && !r.sameHistoryAs(p)
 }
 
-// probeAll returns the next step towards probing every address at which there may be a member. due is false once all have
-// been probed.
+// probeAll returns the next step towards probing every address at which there may be a member. due
+// is false once all have been probed.
 func (r *decisionRound) probeAll() (_ Step, due bool) {
 	if r.Search == ByName && r.answers.Resolved == nil {
 		return Step{Action: ResolveJoin}, true
@@ -396,8 +407,8 @@ func (r *decisionRound) probeAll() (_ Step, due bool) {
 	return Step{Action: ProbePeers, Addrs: addrs}, len(addrs) > 0
 }
 
-// probeAllAndLeaders is like probeAll, but also probes the leaders that the peers report, because this member may not know
-// their addresses.
+// probeAllAndLeaders is like probeAll, but also probes the leaders that the peers report, because
+// this member may not know their addresses.
 func (r *decisionRound) probeAllAndLeaders() (_ Step, due bool) {
 	if step, due := r.probeAll(); due {
 		return step, true

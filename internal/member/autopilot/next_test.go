@@ -108,8 +108,8 @@ var conditions = func() (all []func(m *LocalMember, n int)) {
 	return all
 }()
 
-// checkSteps lets replica 0 take rounds for longer than any wait. choice has the condition of each replica, and a peer is
-// silent if it has none.
+// checkSteps lets replica 0 take rounds for longer than any wait. choice has the condition of each
+// replica, and a peer is silent if it has none.
 func checkSteps(t *testing.T, search DiscoveryMode, choice []int, w world, seen map[string]bool) {
 	n := len(choice)
 	m := replica(0, n, search)
@@ -198,8 +198,8 @@ func TestStatesOfFive(t *testing.T) {
 	}
 }
 
-// TestOneFounding lets replicas found from a name in any order, while they restart, and look-ups and greetings fail. They
-// are too few for two clusters that do not overlap.
+// TestOneFounding lets replicas found from a name in any order, while they restart, and look-ups
+// and greetings fail. They are too few for two clusters that do not overlap.
 func TestOneFounding(t *testing.T) {
 	sweep.Heavy(t)
 	for seed := range uint64(600) {

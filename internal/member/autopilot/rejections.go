@@ -5,12 +5,12 @@ import (
 	"slices"
 )
 
-// This file decides what a member does when a peer rejects its data directory as outdated or unknown. The peer may itself
-// be wrong, for example because its disk is from an earlier cluster with the same ID, so the member first asks all other
-// members.
+// This file decides what a member does when a peer rejects its data directory as outdated or
+// unknown. The peer may itself be wrong, for example because its disk is from an earlier cluster
+// with the same ID, so the member first asks all other members.
 //
-// Without a working majority, the word of one peer of the same history still keeps the member from voting. It might
-// otherwise elect a leader together with a lagging member.
+// Without a working majority, the word of one peer of the same history still keeps the member from
+// voting. It might otherwise elect a leader together with a lagging member.
 
 // RejectionPoll is the result of asking all peers whether they accept this member's data directory.
 type RejectionPoll struct {
@@ -18,17 +18,18 @@ type RejectionPoll struct {
 	AcceptedByLeader bool            // a leader with a quorum has just accepted the directory
 }
 
-// PeerRejection says that a peer does not accept this member's data directory, and how much weight that peer has.
+// PeerRejection says that a peer does not accept this member's data directory, and how much weight
+// that peer has.
 type PeerRejection struct {
 	By    string
 	Err   error
 	Voter bool // the peer is a voter in this member's configuration
 	Leads bool
-	// Trusted is true if this member accepts the peer's data directory, and both have the same history ID or both have
-	// none.
+	// Trusted is true if this member accepts the peer's data directory, and both have the same
+	// history ID or both have none.
 	Trusted bool
-	// NeverParticipated is true if the peer is listed as an initial member, but has never been active in this member's
-	// cluster.
+	// NeverParticipated is true if the peer is listed as an initial member, but has never been
+	// active in this member's cluster.
 	NeverParticipated bool
 }
 
@@ -42,9 +43,9 @@ const (
 	leaveCluster                         // the data directory no longer belongs to a member
 )
 
-// handleRejection polls the peers about this member's data directory, and acts on their answers. The member stops or leaves
-// only if two polls in a row agree, because that cannot be undone. longLeaderless is true if it has had no leader for a
-// long time.
+// handleRejection polls the peers about this member's data directory, and acts on their answers.
+// The member stops or leaves only if two polls in a row agree, because that cannot be undone.
+// longLeaderless is true if it has had no leader for a long time.
 func (r *decisionRound) handleRejection(longLeaderless bool) Step {
 	if step, due := r.probeAllAndLeaders(); due {
 		return step
@@ -63,7 +64,8 @@ func (r *decisionRound) handleRejection(longLeaderless bool) Step {
 	case v == remainMember && (q.AcceptedByLeader || r.Lineage == [16]byte{}):
 		return Step{Action: Trust}
 	case v == remainMember:
-		// In a cluster with a history ID, a rejection remains valid even if the rejecting peer becomes unreachable.
+		// In a cluster with a history ID, a rejection remains valid even if the rejecting peer
+		// becomes unreachable.
 		return Step{Action: Idle}
 	case v == withholdVote || !repeated:
 		return Step{Action: Abstain, Why: by.Err}
@@ -73,8 +75,9 @@ func (r *decisionRound) handleRejection(longLeaderless bool) Step {
 	return Step{Action: Leave, Why: by.Err}
 }
 
-// decide returns the outcome of the poll, and the rejection that causes it. bootstrappedEarly is true if this member may
-// have bootstrapped the cluster without waiting for all initial members to report that they are empty.
+// decide returns the outcome of the poll, and the rejection that causes it. bootstrappedEarly is
+// true if this member may have bootstrapped the cluster without waiting for all initial members to
+// report that they are empty.
 func (q *RejectionPoll) decide(voters int, longLeaderless, bootstrappedEarly bool) (rejectionOutcome, PeerRejection) {
 	against := slices.DeleteFunc(slices.Clone(q.Rejections), func(x PeerRejection) bool { return !x.Voter })
 	first := func(is func(x PeerRejection) bool) (PeerRejection, bool) {

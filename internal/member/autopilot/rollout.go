@@ -6,10 +6,12 @@ import (
 	"time"
 )
 
-// This file makes rolling updates safe under an orchestrator such as Kubernetes, which sees only readiness, exit codes and
-// time. The orchestrator stops the next replica as soon as a new one is ready, and deletes a replica once it has exited.
+// This file makes rolling updates safe under an orchestrator such as Kubernetes, which sees only
+// readiness, exit codes and time. The orchestrator stops the next replica as soon as a new one is
+// ready, and deletes a replica once it has exited.
 
-// ReadinessGate is the state of the check that keeps a newly joined replica from reporting itself as ready too early.
+// ReadinessGate is the state of the check that keeps a newly joined replica from reporting itself
+// as ready too early.
 type ReadinessGate uint8
 
 const (
@@ -18,21 +20,23 @@ const (
 	GatePassed               // the replica has been ready, so the check no longer applies
 )
 
-// FirstCheckTimeout is how long the readiness of a new replica waits for its first consistency check against another
-// member. A rollout must finish even if the store is large, and Kubernetes reports it as failed after 10 minutes without
-// progress.
+// FirstCheckTimeout is how long the readiness of a new replica waits for its first consistency
+// check against another member. A rollout must finish even if the store is large, and Kubernetes
+// reports it as failed after 10 minutes without progress.
 const FirstCheckTimeout = 5 * time.Minute
 
-// FirstCheckTimedOut reports whether a new replica has waited FirstCheckTimeout for its first consistency check. The time
-// counts from caughtUp, when the replica caught up after this start. It counts from copied, when the replica received a
-// snapshot, if that is known and earlier, so that restarts do not prolong the wait.
+// FirstCheckTimedOut reports whether a new replica has waited FirstCheckTimeout for its first
+// consistency check. The time counts from caughtUp, when the replica caught up after this start. It
+// counts from copied, when the replica received a snapshot, if that is known and earlier, so that
+// restarts do not prolong the wait.
 func FirstCheckTimedOut(now, caughtUp, copied time.Time) bool {
 	return now.Sub(caughtUp) >= FirstCheckTimeout || (!copied.IsZero() && now.Sub(copied) >= FirstCheckTimeout)
 }
 
-// WhyNotReady returns why the new member id must not report itself as ready, or "" if the orchestrator may stop the next
-// replica. A member is ready if it votes and no handover of a vote is in progress. A spare is ready if it could be
-// promoted, and no voter is missing. want is the desired number of voters.
+// WhyNotReady returns why the new member id must not report itself as ready, or "" if the
+// orchestrator may stop the next replica. A member is ready if it votes and no handover of a vote
+// is in progress. A spare is ready if it could be promoted, and no voter is missing. want is the
+// desired number of voters.
 func WhyNotReady(t Table, want int, id string) string {
 	member, listed := t.find(id)
 	switch voters := t.voters(); {
@@ -52,7 +56,8 @@ func WhyNotReady(t Table, want int, id string) string {
 	return ""
 }
 
-// LeaderReadinessReply is what a new follower has learned by asking the leader whether it may report itself as ready.
+// LeaderReadinessReply is what a new follower has learned by asking the leader whether it may
+// report itself as ready.
 type LeaderReadinessReply struct {
 	Answered    bool
 	HasResult   bool   // the reply includes the leader's result of the function WhyNotReady
@@ -60,9 +65,9 @@ type LeaderReadinessReply struct {
 	SendsResult bool   // the leader runs a release that always includes that result while it leads
 }
 
-// WhyFollowerNotReady is WhyNotReady for a member that does not lead, and so must ask others. asked describes the members
-// that it has asked. fresh is true if it has joined so recently that a leader of format 3, which sends no result, may not
-// yet have promoted it to fill a missing vote.
+// WhyFollowerNotReady is WhyNotReady for a member that does not lead, and so must ask others. asked
+// describes the members that it has asked. fresh is true if it has joined so recently that a leader
+// of format 3, which sends no result, may not yet have promoted it to fill a missing vote.
 func WhyFollowerNotReady(w LeaderReadinessReply, asked Table, votes, fresh bool) string {
 	switch missing := UnavailableVoter(asked); {
 	case w.WhyNotReady != "":
@@ -80,7 +85,8 @@ func WhyFollowerNotReady(w LeaderReadinessReply, asked Table, votes, fresh bool)
 	return ""
 }
 
-// UnavailableVoter describes a voter that does not answer, has a full disk or is stopping. It returns "" if there is none.
+// UnavailableVoter describes a voter that does not answer, has a full disk or is stopping. It
+// returns "" if there is none.
 func UnavailableVoter(t Table) string {
 	for _, r := range t.voters() {
 		if r.Stopping {
@@ -116,11 +122,12 @@ func (d ShutdownDelay) String() string {
 		"no successor has taken over its vote, so the members that remain have no quorum"}[d]
 }
 
-// ShutdownDelayOf returns why the stopping member id should keep running, or NoDelay. diskless is true if the member will
-// not come back with its data. Surviving members without a quorum would then wait forever, and would keep new replicas from
-// restoring the archive.
+// ShutdownDelayOf returns why the stopping member id should keep running, or NoDelay. diskless is
+// true if the member will not come back with its data. Surviving members without a quorum would
+// then wait forever, and would keep new replicas from restoring the archive.
 //
-// Members with disks do come back, so keeping the quorum would only slow down a stop of all of them.
+// Members with disks do come back, so keeping the quorum would only slow down a stop of all of
+// them.
 func ShutdownDelayOf(t Table, want int, id string, diskless bool) ShutdownDelay {
 	voters := t.voters()
 	stays := func(r Row) bool { return r.ID != id && !r.Stopping && !r.Gone }
@@ -137,19 +144,20 @@ func ShutdownDelayOf(t Table, want int, id string, diskless bool) ShutdownDelay 
 	return NoDelay
 }
 
-// maxLeaderlessAttempts is how often in a row a stopping member retries its request to leave while the cluster has no
-// leader.
+// maxLeaderlessAttempts is how often in a row a stopping member retries its request to leave while
+// the cluster has no leader.
 const maxLeaderlessAttempts = 3
 
-// LeaveAttempts tracks a stopping member's unsuccessful requests for the leader's permission to exit.
+// LeaveAttempts tracks a stopping member's unsuccessful requests for the leader's permission to
+// exit.
 type LeaveAttempts struct {
 	ToldToWait bool // a leader has told the member to wait
 	leaderless int  // attempts in a row without a leader
 }
 
-// ShouldRetry records an unsuccessful request, and reports whether another is worthwhile. toldToWait is true if the leader
-// has answered with a ShutdownDelay, hasLeader if the cluster still works, and mayElect if a majority of the voters may be
-// running.
+// ShouldRetry records an unsuccessful request, and reports whether another is worthwhile.
+// toldToWait is true if the leader has answered with a ShutdownDelay, hasLeader if the cluster
+// still works, and mayElect if a majority of the voters may be running.
 func (f *LeaveAttempts) ShouldRetry(toldToWait, hasLeader, mayElect bool) bool {
 	if toldToWait || hasLeader {
 		f.ToldToWait, f.leaderless = f.ToldToWait || toldToWait, 0

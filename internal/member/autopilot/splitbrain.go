@@ -10,17 +10,20 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file prevents a split brain between members that have the same Settings.List, but belong to different clusters. That
-// happens if a backup is restored on each machine, or if a member has once run without the list.
+// This file prevents a split brain between members that have the same Settings.List, but belong to
+// different clusters. That happens if a backup is restored on each machine, or if a member has once
+// run without the list.
 //
-// At most one of those clusters contains a majority of the listed members. Each of the others looks for a listed member of
-// a different cluster that has a leader. While it knows of one, it serves no writes and no linearizable reads.
+// At most one of those clusters contains a majority of the listed members. Each of the others looks
+// for a listed member of a different cluster that has a leader. While it knows of one, it serves no
+// writes and no linearizable reads.
 
 // SplitBrainAdvice tells an operator what to do if the listed members belong to different clusters.
 const SplitBrainAdvice = `clusters are never merged, so choose the one to keep; save the keys of the others with "replkv export --local" or "replkv backup", ` +
 	"stop their members, move their directories away, and start them again"
 
-// SplitBrainStatus says whether a member has found another cluster with a leader among the members in its list.
+// SplitBrainStatus says whether a member has found another cluster with a leader among the members
+// in its list.
 type SplitBrainStatus struct {
 	Checked       bool   // the member has probed the listed members since its start, or does not need to
 	OtherClusters string // a description of the other clusters; "" if there are none
@@ -32,8 +35,8 @@ type splitBrainNotes struct {
 	addrs             []string  // the addresses at which it found that cluster's members
 }
 
-// LacksMajority reports whether a cluster with these members contains at most half of the members in Settings.List. It is
-// always false for a member that does not find its peers by a list.
+// LacksMajority reports whether a cluster with these members contains at most half of the members
+// in Settings.List. It is always false for a member that does not find its peers by a list.
 func (s *Settings) LacksMajority(members []kv.Member) bool {
 	in := 0
 	for _, listed := range s.List {
@@ -44,16 +47,16 @@ func (s *Settings) LacksMajority(members []kv.Member) bool {
 	return s.Search == ByList && in <= len(s.List)/2
 }
 
-// hasLeader reports whether the peer's cluster has a leader. A peer that is the only voter counts as one, because it needs
-// no other member to win an election.
+// hasLeader reports whether the peer's cluster has a leader. A peer that is the only voter counts
+// as one, because it needs no other member to win an election.
 func (p *PeerInfo) hasLeader() bool {
 	table := kv.Membership{Members: p.Members}
 	own, in := table.Find(p.ID)
 	return p.Leader.ID != "" || (in && !own.Nonvoter && table.Voters() == 1)
 }
 
-// checkSplitBrain looks for another cluster among the listed members, and updates Notes.Rivalry. It returns a step if it
-// must first probe those members.
+// checkSplitBrain looks for another cluster among the listed members, and updates Notes.Rivalry. It
+// returns a step if it must first probe those members.
 func (r *decisionRound) checkSplitBrain() (_ Step, due bool) {
 	n := &r.notes.splitBrain
 	if !r.LacksMajority(r.Members) {
@@ -79,8 +82,8 @@ func (r *decisionRound) checkSplitBrain() (_ Step, due bool) {
 		r.notes.Rivalry.OtherClusters = fmt.Sprintf("the cluster of %s has no majority of the listed members, and another cluster with a leader runs on %s", r.ID, strings.Join(names, " and on "))
 		return Step{}, false
 	}
-	// Do not forget the other cluster as soon as it is unreachable or has no leader, because it may only be restarting or
-	// electing one.
+	// Do not forget the other cluster as soon as it is unreachable or has no leader, because it may
+	// only be restarting or electing one.
 	emptied := filterPeers(r.answers.Peers, func(p *PeerInfo) bool {
 		return slices.Contains(n.addrs, p.At) && (!p.hasCluster() || r.sameHistoryAs(p))
 	})

@@ -10,8 +10,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// MemberState is the stage of a member's life cycle, from empty to voter. It is computed by LocalMember.State, and never
-// stored.
+// MemberState is the stage of a member's life cycle, from empty to voter. It is computed by
+// LocalMember.State, and never stored.
 type MemberState uint8
 
 // These are the values of MemberState. docs/internals/members.md has a diagram of the transitions.
@@ -58,8 +58,8 @@ type Settings struct {
 
 func (s *Settings) timeout(n timeouts.Multiple) time.Duration { return n.Of(s.ElectionTimeout) }
 
-// Standing is a member's local, in-memory state: what it has learned about its own membership since it started. Each error
-// and each text is zero unless it applies.
+// Standing is a member's local, in-memory state: what it has learned about its own membership since
+// it started. Each error and each text is zero unless it applies.
 type Standing struct {
 	Addr    string // the member's own address; "" until it is known
 	AddrErr error  // why the member has not found its address
@@ -71,10 +71,11 @@ type Standing struct {
 	Archive   ArchiveStatus
 	Restoring bool
 
-	// Unconfirmed says why the data directory may lack log entries that this member has acknowledged, so that it must not
-	// vote. It is cleared once the member has applied the entry that registers its current start. That entry comes from a
-	// leader that was elected without this member's vote, and follows everything that the member has ever acknowledged. A
-	// new cluster has no such leader, so Next confirms its initial members separately.
+	// Unconfirmed says why the data directory may lack log entries that this member has
+	// acknowledged, so that it must not vote. It is cleared once the member has applied the entry
+	// that registers its current start. That entry comes from a leader that was elected without
+	// this member's vote, and follows everything that the member has ever acknowledged. A new
+	// cluster has no such leader, so Next confirms its initial members separately.
 	Unconfirmed string
 	Registered  time.Time // when the member applied the entry that registers its current start
 	Suspected   bool      // a peer has rejected its data directory, so it must poll the others
@@ -83,8 +84,8 @@ type Standing struct {
 	Foreign     error // set if another cluster runs under the same DNS name or in the same list
 	SplitBrain  SplitBrainStatus
 
-	// Restored is true if the cluster was restored from an archive, and has not had the desired number of voters yet.
-	// HadAllVoters is true once a new cluster has had that number.
+	// Restored is true if the cluster was restored from an archive, and has not had the desired
+	// number of voters yet. HadAllVoters is true once a new cluster has had that number.
 	Restored, HadAllVoters bool
 
 	Gate           ReadinessGate
@@ -92,8 +93,8 @@ type Standing struct {
 	FirstCheckDone bool   // readiness no longer waits for the first consistency check
 }
 
-// MayVote returns an error unless the member may vote, for others or for itself. raft is safe only if a voter still has
-// every entry that it has acknowledged.
+// MayVote returns an error unless the member may vote, for others or for itself. raft is safe only
+// if a voter still has every entry that it has acknowledged.
 func (s *Standing) MayVote() error {
 	if refusal := cmp.Or(s.Out, s.Doubt); refusal != nil {
 		return errors.New("another member refuses it: " + refusal.Error())
@@ -110,8 +111,8 @@ type NodeFacts struct {
 	ProcessID string // identifies the data directory and this start of the process
 	Token     []byte
 	Cluster   [16]byte // the cluster ID; zero until the member has a cluster
-	// Lineage is the history ID of the member's cluster. If the member has no cluster yet, it is the ID of the bootstrap
-	// that the member has promised to join.
+	// Lineage is the history ID of the member's cluster. If the member has no cluster yet, it is
+	// the ID of the bootstrap that the member has promised to join.
 	Lineage [16]byte
 	// ListClusterID is the ID that a cluster would get if it were bootstrapped from Settings.List.
 	ListClusterID    [16]byte
@@ -161,8 +162,8 @@ func (f *NodeFacts) isVoter(id string) bool {
 
 func (f *NodeFacts) voters() int { return kv.Membership{Members: f.Members}.Voters() }
 
-// SameHistory reports whether two members have the same cluster ID and compatible history IDs (lineages). A history ID of
-// zero is compatible with any other.
+// SameHistory reports whether two members have the same cluster ID and compatible history IDs
+// (lineages). A history ID of zero is compatible with any other.
 func SameHistory(cluster, lineage, otherCluster, otherLineage [16]byte) bool {
 	return cluster == otherCluster && (lineage == otherLineage || lineage == [16]byte{} || otherLineage == [16]byte{})
 }

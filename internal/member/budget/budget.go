@@ -1,20 +1,23 @@
-// Package budget derives the default sizes of a member's caches and queues from the memory that is left for the store.
-// A smaller size only costs time. But a watch that overflows its queue reads the history, which must still exist.
+// Package budget derives the default sizes of a member's caches and queues from the memory that is
+// left for the store. A smaller size only costs time. But a watch that overflows its queue reads
+// the history, which must still exist.
 //
 // # What takes memory
 //
-// Memtables (2, or up to 8 while flushes lag) and cached blocks take up to a quarter of the cache, or up to half of one
-// below 112 MiB. With many keys, the blocks alone get a quarter. With cgo, both lie outside the Go heap, where glibc would
-// keep about 100 MB after they are freed unless M_MMAP_THRESHOLD is set.
+// Memtables (2, or up to 8 while flushes lag) and cached blocks take up to a quarter of the cache,
+// or up to half of one below 112 MiB. With many keys, the blocks alone get a quarter. With cgo,
+// both lie outside the Go heap, where glibc would keep about 100 MB after they are freed unless
+// M_MMAP_THRESHOLD is set.
 //
-// The rest of the cache holds recently used keys and values, their order in scanned ranges, a filter with up to 4 bytes
-// for each key, ranges of deleted keys, and up to 32 MiB for an index of the history. A value is cached if it is smaller
-// than about a 24th of the cache.
+// The rest of the cache holds recently used keys and values, their order in scanned ranges, a
+// filter with up to 4 bytes for each key, ranges of deleted keys, and up to 32 MiB for an index of
+// the history. A value is cached if it is smaller than about a 24th of the cache.
 //
-// Beside the Sizes, sorting takes a 16th of the cache, but from 8 to 32 MiB. Entries in flight take 5 MiB, or up to 20 MiB
-// if members are far apart. Each stream to a follower that receives the state takes up to 17 MiB, and that follower holds
-// two states while it installs one. A lease from Grant takes 40 bytes, 75 on the leader, and about 200 more there if it is
-// kept alive. Go's garbage doubles the heap.
+// Beside the Sizes, sorting takes a 16th of the cache, but from 8 to 32 MiB. Entries in flight take
+// 5 MiB, or up to 20 MiB if members are far apart. Each stream to a follower that receives the
+// state takes up to 17 MiB, and that follower holds two states while it installs one. A lease from
+// Grant takes 40 bytes, 75 on the leader, and about 200 more there if it is kept alive. Go's
+// garbage doubles the heap.
 package budget
 
 import (
@@ -33,8 +36,9 @@ const mib = 1 << 20
 type Process struct {
 	Memory    int64 // of the container or the machine; 0 if it is unknown
 	HeapLimit int64 // GOMEMLIMIT; 0 if there is none
-	// HeapQuarters is how many quarters of the cache lie on the Go heap, at most. One is for the maps of the cached keys,
-	// and one for Pebble's memory in a program without cgo. The cached values are on the heap if the system has no mmap.
+	// HeapQuarters is how many quarters of the cache lie on the Go heap, at most. One is for the
+	// maps of the cached keys, and one for Pebble's memory in a program without cgo. The cached
+	// values are on the heap if the system has no mmap.
 	HeapQuarters int64
 	CgroupErr    error // why the container may have less than Memory
 }
@@ -60,8 +64,8 @@ func Here() Process {
 	return p
 }
 
-// outside returns how much memory GOMEMLIMIT leaves outside of the Go heap. A limit that leaves less than a sixteenth of the memory
-// is taken for a safeguard that the heap does not reach.
+// outside returns how much memory GOMEMLIMIT leaves outside of the Go heap. A limit that leaves
+// less than a sixteenth of the memory is taken for a safeguard that the heap does not reach.
 func (p Process) outside() int64 { return max(p.Memory-p.HeapLimit, p.Memory/16) }
 
 // usual is the budget from which on a member has its usual sizes. Only the cache grows further.
@@ -91,13 +95,15 @@ type Sizes struct {
 	WatchBacklog int64 // and for those that are behind
 }
 
-// Sizes returns the sizes of a member in this process. cache is Config.CacheBytes, or 0 for the default.
+// Sizes returns the sizes of a member in this process. cache is Config.CacheBytes, or 0 for the
+// default.
 func (p Process) Sizes(cache int64) Sizes {
 	budget := p.budget()
 	// share returns a size that is most at the usual budget, and falls in proportion below it.
 	share := func(least, most int64) int64 { return max(least, most/mib*min(budget, usual)/usual*mib) }
 	if cache == 0 {
-		// About 32 MiB of a small budget go to what no size here limits, such as the writes in progress.
+		// About 32 MiB of a small budget go to what no size here limits, such as the writes in
+		// progress.
 		small := min(budget-32*mib, usual) * 4 / 7 / mib * mib
 		cache = min(max(budget/4, min(small, 128*mib), 8*mib), 4<<30)
 	}

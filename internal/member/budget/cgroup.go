@@ -12,7 +12,8 @@ import (
 	"strings"
 )
 
-// automemlimit reads cgroups too, but v0.7 refuses a path with a colon. To require v1 would break applications that use the API of v0.7.
+// automemlimit reads cgroups too, but v0.7 refuses a path with a colon. To require v1 would break
+// applications that use the API of v0.7.
 
 const noLimit uint64 = math.MaxUint64
 
@@ -22,8 +23,9 @@ type cgroup struct {
 	v1   bool
 }
 
-// cgroupLimit returns the lowest memory limit of this process's cgroup and its ancestors, or noLimit. root is the root directory.
-// After an error, the result is the lowest limit that could be read.
+// cgroupLimit returns the lowest memory limit of this process's cgroup and its ancestors, or
+// noLimit. root is the root directory. After an error, the result is the lowest limit that could be
+// read.
 func cgroupLimit(root fs.FS) (uint64, error) {
 	groups, err := fs.ReadFile(root, "proc/self/cgroup")
 	if errors.Is(err, fs.ErrNotExist) {
@@ -62,7 +64,8 @@ func cgroupLimit(root fs.FS) (uint64, error) {
 	return limit, failure
 }
 
-// memoryCgroup parses /proc/self/cgroup. The memory controller belongs to version 2 unless a hierarchy of version 1 has it.
+// memoryCgroup parses /proc/self/cgroup. The memory controller belongs to version 2 unless a
+// hierarchy of version 1 has it.
 func memoryCgroup(text string) (group cgroup, err error) {
 	for line := range strings.SplitSeq(text, "\n") {
 		fields := strings.SplitN(line, ":", 3) // the path may contain colons
@@ -81,10 +84,12 @@ func memoryCgroup(text string) (group cgroup, err error) {
 
 func listsMemory(list string) bool { return slices.Contains(strings.Split(list, ","), "memory") }
 
-// mount shows the cgroup root and its descendants in the directory dir, which is a name for package fs.
+// mount shows the cgroup root and its descendants in the directory dir, which is a name for package
+// fs.
 type mount struct{ root, dir string }
 
-// mounts returns the mounts of g's hierarchy. table is /proc/self/mountinfo, which proc_pid_mountinfo(5) describes.
+// mounts returns the mounts of g's hierarchy. table is /proc/self/mountinfo, which
+// proc_pid_mountinfo(5) describes.
 func (g cgroup) mounts(table string) (mounts []mount) {
 	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace
 	for line := range strings.SplitSeq(table, "\n") {
@@ -101,7 +106,8 @@ func (g cgroup) mounts(table string) (mounts []mount) {
 	return mounts
 }
 
-// limit reads the limit of the cgroup in dir, and those of its ancestors. top is the directory of the mount.
+// limit reads the limit of the cgroup in dir, and those of its ancestors. top is the directory of
+// the mount.
 func (g cgroup) limit(root fs.FS, top, dir string) (uint64, error) {
 	if g.v1 {
 		limit, err := readLimit(root, path.Join(dir, "memory.limit_in_bytes"))
@@ -121,7 +127,8 @@ func (g cgroup) limit(root fs.FS, top, dir string) (uint64, error) {
 	}
 }
 
-// inheritedLimit returns what the ancestors of a cgroup of version 1 allow. Sandboxes may lack that file.
+// inheritedLimit returns what the ancestors of a cgroup of version 1 allow. Sandboxes may lack that
+// file.
 func inheritedLimit(root fs.FS, dir string) uint64 {
 	stat, _ := fs.ReadFile(root, path.Join(dir, "memory.stat"))
 	_, rest, _ := strings.Cut(string(stat), "hierarchical_memory_limit ")

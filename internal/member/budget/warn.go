@@ -2,10 +2,12 @@ package budget
 
 import "log/slog"
 
-// leaseBytes is what a lease that is not kept alive takes of the leader's heap. Every member may become the leader.
+// leaseBytes is what a lease that is not kept alive takes of the leader's heap. Every member may
+// become the leader.
 const leaseBytes = 80
 
-// tight returns the name of the limit that a member with these sizes and leases comes near, and that limit, or "".
+// tight returns the name of the limit that a member with these sizes and leases comes near, and
+// that limit, or "".
 func (p Process) tight(s Sizes, leases int) (name string, limit int64) {
 	table := int64(leases) * leaseBytes
 	heap := s.Cache/4*p.HeapQuarters + table
@@ -29,7 +31,8 @@ type Warner struct {
 	warned  int // the number of leases at the last warning about them, or 0
 }
 
-// NewWarner returns a Warner. It warns at once if the program has set a cache that is too large, or if the default may be.
+// NewWarner returns a Warner. It warns at once if the program has set a cache that is too large, or
+// if the default may be.
 func NewWarner(p Process, s Sizes, log *slog.Logger) *Warner {
 	if p.CgroupErr != nil && s.Cache == p.Sizes(0).Cache {
 		log.Warn("cannot read the memory limit of the cgroup, so the default cache may be too large; set CacheBytes",
@@ -45,7 +48,8 @@ func NewWarner(p Process, s Sizes, log *slog.Logger) *Warner {
 // fewLeases take too little memory to be the cause of a shortage.
 const fewLeases = 50_000
 
-// Leases warns if there are too many leases in memory. It warns again after their number has doubled, or has fallen by half and risen again.
+// Leases warns if there are too many leases in memory. It warns again after their number has
+// doubled, or has fallen by half and risen again.
 func (w *Warner) Leases(n int) {
 	if n < w.warned/2 {
 		w.warned = 0

@@ -24,8 +24,8 @@ type Calls struct {
 	limits limits
 }
 
-// New returns the Calls of a member. ctx ends when the member stops, and its cause is the error for later calls.
-// timeout is the RequestTimeout. alone is true for a store without a network.
+// New returns the Calls of a member. ctx ends when the member stops, and its cause is the error for
+// later calls. timeout is the RequestTimeout. alone is true for a store without a network.
 func New(ctx context.Context, timeout time.Duration, alone bool, m Member) *Calls {
 	return &Calls{member: m, alone: alone, limits: limits{ctx: ctx, timeout: timeout}}
 }

@@ -1,14 +1,17 @@
-// Package campaign decides which member stands for election, and when. It does no I/O and reads no clock: package consensus
-// fills in a [Timing], whose methods each answer one question.
+// Package campaign decides which member stands for election, and when. It does no I/O and reads no
+// clock: package consensus fills in a [Timing], whose methods each answer one question.
 //
 // An election begins in one of three ways:
-//   - The leader is silent. Its followers give it up after a timeout, and ask each other for pre-votes. If two ask at the same
-//     time, a fixed order lets one go first. Otherwise both would pass, and split the vote.
-//   - The leader is gone: its machine refuses connections, or it has started again. The followers compare their logs, and
-//     campaign in the order of their ranks, without a timeout or a pre-vote. If that election fails, they rank again.
+//   - The leader is silent. Its followers give it up after a timeout, and ask each other for
+//     pre-votes. If two ask at the same time, a fixed order lets one go first. Otherwise both would
+//     pass, and split the vote.
+//   - The leader is gone: its machine refuses connections, or it has started again. The followers
+//     compare their logs, and campaign in the order of their ranks, without a timeout or a
+//     pre-vote. If that election fails, they rank again.
 //   - The only voter starts.
 //
-// Invariant: an answer only moves the start of an election, or refuses a pre-vote. Neither can affect raft's safety.
+// Invariant: an answer only moves the start of an election, or refuses a pre-vote. Neither can
+// affect raft's safety.
 package campaign
 
 import (
@@ -90,8 +93,9 @@ func (t Timing) CampaignTime() time.Duration {
 
 // Timers returns the timers that raft should have. current are those that it has.
 //
-// It stops them for a sole voter that may not vote. Each campaign would raise its term, and raft makes the real leader step
-// down once for each term that a member is ahead. A member that has had no leader since its start still campaigns once.
+// It stops them for a sole voter that may not vote. Each campaign would raise its term, and raft
+// makes the real leader step down once for each term that a member is ahead. A member that has had
+// no leader since its start still campaigns once.
 func (t Timing) Timers(m Member, current Timers) Timers {
 	next := Timers{t.Silence(), t.CampaignTime()}
 	switch {
@@ -106,8 +110,9 @@ func (t Timing) Timers(m Member, current Timers) Timers {
 	return next
 }
 
-// Start returns how long the only voter waits after its start. If its log has at most the first configuration, it may be a
-// founding member that has lost its disk, so it gives the cluster's leader time to reach it.
+// Start returns how long the only voter waits after its start. If its log has at most the first
+// configuration, it may be a founding member that has lost its disk, so it gives the cluster's
+// leader time to reach it.
 func (t Timing) Start(lastIndex uint64) time.Duration {
 	switch {
 	case t.Alone:

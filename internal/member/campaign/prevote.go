@@ -10,7 +10,8 @@ import (
 	"github.com/replkv/replkv/internal/member/timeouts"
 )
 
-// The objections to a request for a pre-vote. Each lasts only for a while, because the candidate may have the only complete log.
+// The objections to a request for a pre-vote. Each lasts only for a while, because the candidate
+// may have the only complete log.
 var (
 	ErrReplaced    = errors.New("the candidate did not work properly as the leader, so the others campaign first")
 	ErrDoubted     = errors.New("large messages to or from the candidate do not arrive, so the others campaign first")
@@ -40,8 +41,9 @@ func (t Timing) Distrust(a Asker) error {
 	return nil
 }
 
-// Contest describes the requests for pre-votes in one term. Whoever asks first gets this member's support, and the member
-// holds back its own campaign. The fixed order decides between requests that overlap.
+// Contest describes the requests for pre-votes in one term. Whoever asks first gets this member's
+// support, and the member holds back its own campaign. The fixed order decides between requests
+// that overlap.
 type Contest struct {
 	Age       time.Duration   // since this member could first have granted a pre-vote
 	Backed    *vacancy.Report // the other member that it supports, or nil
@@ -64,10 +66,11 @@ func (t Timing) Yields(c Contest) bool { return c.Backed != nil && c.Age < t.Gra
 
 // Objection returns why the contest's candidate gets no pre-vote, or nil.
 //
-// A member stays with the candidate that it supports for a while. That candidate keeps its pre-vote, so among five voters,
-// a second one could pass beside it.
+// A member stays with the candidate that it supports for a while. That candidate keeps its
+// pre-vote, so among five voters, a second one could pass beside it.
 func (t Timing) Objection(c Contest) error {
-	// In a busy process, most requests overlap, and only the fixed order keeps the voters from blocking each other.
+	// In a busy process, most requests overlap, and only the fixed order keeps the voters from
+	// blocking each other.
 	hold := timeouts.NextCandidate.Of(t.ElectionTimeout) - t.Allowance
 	switch {
 	case c.Candidate == nil, c.Age >= t.Grace():
@@ -79,6 +82,7 @@ func (t Timing) Objection(c Contest) error {
 	return nil
 }
 
-// winsTie is the fixed order of a contest: the longest log, and then the highest ID. raft goes through the voters in the order
-// of the configuration, and stores its own vote when it reaches itself. So a late one overlaps that with its requests.
+// winsTie is the fixed order of a contest: the longest log, and then the highest ID. raft goes
+// through the voters in the order of the configuration, and stores its own vote when it reaches
+// itself. So a late one overlaps that with its requests.
 func winsTie(a, b vacancy.Report) bool { return cmp.Or(compareLogs(a, b), cmp.Compare(a.ID, b.ID)) > 0 }

@@ -21,11 +21,12 @@ type Vacancy struct {
 // step returns how long a candidate needs to reach all voters.
 func (t Timing) step() time.Duration { return t.allow(timeouts.NextCandidate) + voteSyncs*t.Sync }
 
-// RankAgain returns how long an election for a vacancy may take before the member regards it as lost.
+// RankAgain returns how long an election for a vacancy may take before the member regards it as
+// lost.
 func (t Timing) RankAgain() time.Duration { return 3 * t.step() }
 
-// Delay reports whether the member campaigns for a vacancy, and how long it lets others go first after a majority has agreed.
-// chance is a random number from 0 up to 1.
+// Delay reports whether the member campaigns for a vacancy, and how long it lets others go first
+// after a majority has agreed. chance is a random number from 0 up to 1.
 func (t Timing) Delay(v Vacancy, chance float64) (pause time.Duration, campaigns bool) {
 	rank, ok := v.rank()
 	if !ok {
@@ -33,7 +34,8 @@ func (t Timing) Delay(v Vacancy, chance float64) (pause time.Duration, campaigns
 	}
 	spread := 1 + chance/2 // in case two members have ranked different reports
 	pause = time.Duration(float64(rank) * spread * float64(t.step()+2*v.Exchange))
-	// A follower may go first if it has not answered, or if it is still in the previous term, where its log can grow.
+	// A follower may go first if it has not answered, or if it is still in the previous term, where
+	// its log can grow.
 	if v.Missing || slices.ContainsFunc(v.Others, func(r vacancy.Report) bool { return r.Will >= vacancy.Reluctant && r.Term < v.Own.Term }) {
 		pause += v.Exchange + timeouts.PollWaiting.Of(t.ElectionTimeout)
 	}
@@ -44,13 +46,15 @@ func compareLogs(a, b vacancy.Report) int {
 	return cmp.Or(cmp.Compare(a.LogTerm, b.LogTerm), cmp.Compare(a.LogIndex, b.LogIndex))
 }
 
-// precedes is the order of the candidates for a vacancy: the longest log, then the most willing member, then the lowest ID.
+// precedes is the order of the candidates for a vacancy: the longest log, then the most willing
+// member, then the lowest ID.
 func precedes(a, b vacancy.Report) bool {
 	return cmp.Or(compareLogs(a, b), cmp.Compare(a.Will, b.Will), cmp.Compare(b.ID, a.ID)) > 0
 }
 
-// rank returns how many of the other followers campaign before this member. ok is false if it must not campaign on these
-// reports: it needs a majority of the voters that find the leader gone, and whose logs allow them to vote for it.
+// rank returns how many of the other followers campaign before this member. ok is false if it must
+// not campaign on these reports: it needs a majority of the voters that find the leader gone, and
+// whose logs allow them to vote for it.
 func (v *Vacancy) rank() (rank int, ok bool) {
 	own, votes := v.Own, 1
 	for _, r := range v.Others {

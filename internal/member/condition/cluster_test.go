@@ -11,10 +11,12 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file takes the steps of whole clusters, whose members are reduced to their facts and the value of one key.
+// This file takes the steps of whole clusters, whose members are reduced to their facts and the
+// value of one key.
 //
-// It tries every combination of three members, and a sample of five. No step may replace or outvote a right value, and the
-// steps must end. All members must then be well if the right value can be identified, and otherwise say why they wait.
+// It tries every combination of three members, and a sample of five. No step may replace or outvote
+// a right value, and the steps must end. All members must then be well if the right value can be
+// identified, and otherwise say why they wait.
 
 const right = "right"
 
@@ -219,8 +221,8 @@ func replace(self, source *member) error {
 // mostRounds is how often each member may act before nothing changes any more.
 const mostRounds = 12
 
-// run lets the members act in an order, until nothing changes. The members scrub only when no step is left, unless
-// scrubFirst is true.
+// run lets the members act in an order, until nothing changes. The members scrub only when no step
+// is left, unless scrubFirst is true.
 func (c *cluster) run(order []int, scrubFirst bool) error {
 	c.elect()
 	for round, scrub := 0, scrubFirst; round < mostRounds; round++ {
@@ -245,7 +247,8 @@ func (c *cluster) run(order []int, scrubFirst bool) error {
 	return errors.New("the steps do not end")
 }
 
-// solvable reports whether a quorum can talk, a right state can be sent, and the members can tell that it is right.
+// solvable reports whether a quorum can talk, a right state can be sent, and the members can tell
+// that it is right.
 func (c *cluster) solvable() bool {
 	n := len(c.members)
 	sender := c.count(func(m *member) bool { return m.up && m.value == right && m.ailment <= diskFull && m.sources == nil })
@@ -296,8 +299,8 @@ func check(t *testing.T, members []member, order []int, scrubFirst bool) {
 // kinds returns how many kinds of members there are among n.
 func kinds(n int) int { return 2 * int(ailments) * (n + 1) }
 
-// build returns members of the given kinds. Each is up or down, and has an ailment. Its value is right, wrong in its own
-// way, or copied from another member. ok is false if that is impossible.
+// build returns members of the given kinds. Each is up or down, and has an ailment. Its value is
+// right, wrong in its own way, or copied from another member. ok is false if that is impossible.
 func build(kind []int) (members []member, ok bool) {
 	n := len(kind)
 	origin := func(i int) int { return kind[i] / 2 / int(ailments) } // i: wrong, n: right, otherwise a source
@@ -319,8 +322,8 @@ func build(kind []int) (members []member, ok bool) {
 	return members, true
 }
 
-// TestEveryClusterOfThree tries every combination. The members are alike, so that also covers every order in which
-// they act, and every leader.
+// TestEveryClusterOfThree tries every combination. The members are alike, so that also covers every
+// order in which they act, and every leader.
 func TestEveryClusterOfThree(t *testing.T) {
 	sweep.Heavy(t)
 	k, rng := kinds(3), rand.New(rand.NewPCG(3, 3))

@@ -1,12 +1,12 @@
 // Package condition decides what a member may do, and what it does next about damage.
 //
-// Each member has one Condition, and the members exchange them. This file says what each one permits, next.go
-// chooses the next step from those of all members, and votes.go decides which members are right if they differ.
-// dispute.go says how long they remember that they could not decide, and trial.go what a new replica must compare.
-// Everything here is a pure function.
+// Each member has one Condition, and the members exchange them. This file says what each one
+// permits, next.go chooses the next step from those of all members, and votes.go decides which
+// members are right if they differ. dispute.go says how long they remember that they could not
+// decide, and trial.go what a new replica must compare. Everything here is a pure function.
 //
-// Invariant: no condition keeps a member from voting, because an unfit member may have the only complete log. None
-// keeps it from appending either, as long as its disk has room.
+// Invariant: no condition keeps a member from voting, because an unfit member may have the only
+// complete log. None keeps it from appending either, as long as its disk has room.
 package condition
 
 import (
@@ -19,15 +19,16 @@ type Grade uint8
 // These numbers are part of the protocol between members.
 const (
 	Well Grade = iota + 1
-	// Flawed means damage that does not affect the state: in log entries that it contains already, or damage
-	// from before this start that no scrub has confirmed yet.
+	// Flawed means damage that does not affect the state: in log entries that it contains already,
+	// or damage from before this start that no scrub has confirmed yet.
 	Flawed
 	// DiskFull means that the disk has too little room for the state to grow.
 	DiskFull
-	// Damaged means that a file of the state is damaged. Reads that need it fail, and all others are right.
+	// Damaged means that a file of the state is damaged. Reads that need it fail, and all others
+	// are right.
 	Damaged
-	// ReadOnly means that the state is too damaged to apply entries, in a store without peers. Nothing can be
-	// written, so what can be read is up to date.
+	// ReadOnly means that the state is too damaged to apply entries, in a store without peers.
+	// Nothing can be written, so what can be read is up to date.
 	ReadOnly
 	// Unusable means that the state is too damaged to apply entries, or to be opened.
 	Unusable
@@ -53,8 +54,8 @@ func (g Grade) MaySend() bool { return g <= DiskFull }
 // NeedsRepair reports whether the member's state must be replaced.
 func (g Grade) NeedsRepair() bool { return g >= Damaged }
 
-// MayLead reports whether the member keeps the leadership. If not, it hands over to a voter with a lower grade.
-// It leads until there is one.
+// MayLead reports whether the member keeps the leadership. If not, it hands over to a voter with a
+// lower grade. It leads until there is one.
 func (g Grade) MayLead() bool { return g <= Flawed }
 
 // MayBePromoted reports whether a non-voter or a spare may become a voter.
@@ -71,16 +72,18 @@ func (g Grade) String() string {
 type Condition struct {
 	Grade Grade
 	Why   error // the cause of the grade; nil if it is Well
-	// Sources are the members whose state this one's was copied from, directly or not. A comparison of all voters
-	// empties the list, unless a dispute is open.
+	// Sources are the members whose state this one's was copied from, directly or not. A comparison
+	// of all voters empties the list, unless a dispute is open.
 	Sources []string
 	// Dispute is a difference without a majority that the member has found, or nil.
 	Dispute error
-	// Recorded is the latest dispute that it has found or heard of. It stays open when the members that differ are gone.
+	// Recorded is the latest dispute that it has found or heard of. It stays open when the members
+	// that differ are gone.
 	Recorded Dispute
 	// Fetching is true while the member fetches a state, or asks whether another one does.
 	Fetching bool
-	// Stopping is true once the member has begun to shut down. AvoidsLeading is its setting of that name.
+	// Stopping is true once the member has begun to shut down. AvoidsLeading is its setting of that
+	// name.
 	Stopping, AvoidsLeading bool
 	Zone                    string // its setting of that name
 }
@@ -88,8 +91,8 @@ type Condition struct {
 // Facts are what a member knows about its own directory. Each error is nil unless it applies.
 type Facts struct {
 	HasPeers bool
-	// Refusal is why the store applies no entries. Halted is true if it can still be read, and Outvoted if it
-	// is refused because of a comparison.
+	// Refusal is why the store applies no entries. Halted is true if it can still be read, and
+	// Outvoted if it is refused because of a comparison.
 	Refusal          error
 	Halted, Outvoted bool
 	StateDamage      error

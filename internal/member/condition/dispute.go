@@ -2,20 +2,22 @@ package condition
 
 import "slices"
 
-// Dispute is the latest difference without a majority that a member knows of. Each member stores it and passes it on,
-// so it outlasts those that have found it. It is not in the replicated state, because it must also be recorded without
-// a quorum, in every format, and by a member that applies no entries. The zero value means that there has been none.
+// Dispute is the latest difference without a majority that a member knows of. Each member stores it
+// and passes it on, so it outlasts those that have found it. It is not in the replicated state,
+// because it must also be recorded without a quorum, in every format, and by a member that applies
+// no entries. The zero value means that there has been none.
 //
-// It records how many independent states must agree, and not which members. A member can return under its old ID with a
-// copy, and a new one that has applied the whole log is a true witness.
+// It records how many independent states must agree, and not which members. A member can return
+// under its old ID with a copy, and a new one that has applied the whole log is a true witness.
 //
-// A majority that outvotes a member does not end the dispute, because it may be about another key. The comparison after the
-// repair does. Only a majority with a damaged member ends it at once, because the repairs may leave only copies of one
-// state.
+// A majority that outvotes a member does not end the dispute, because it may be about another key.
+// The comparison after the repair does. Only a majority with a damaged member ends it at once,
+// because the repairs may leave only copies of one state.
 type Dispute struct {
 	Number uint64 `json:"number"` // counts the cluster's disputes, so that an ended one is not taken for a new one
 	Stage  Stage  `json:"stage"`
-	// Needs is how many independent states must agree to end it. So those that have left still count against the others.
+	// Needs is how many independent states must agree to end it. So those that have left still
+	// count against the others.
 	Needs int    `json:"needs,omitempty"`
 	Text  string `json:"text,omitempty"` // the difference as it was first found; it names members, but no data
 }
@@ -59,12 +61,14 @@ func (d Dispute) Found(votes []Vote, text string) Dispute {
 	return d
 }
 
-// YieldsTo reports whether members that agree have enough independent states to be trusted in spite of the dispute.
+// YieldsTo reports whether members that agree have enough independent states to be trusted in spite
+// of the dispute.
 func (d Dispute) YieldsTo(agreeing []Vote) bool {
 	return !d.IsOpen() || independent(agreeing) >= max(d.Needs, fewestStates)
 }
 
-// Majority is like the function Majority, but the states that have left since the dispute began still count.
+// Majority is like the function Majority, but the states that have left since the dispute began
+// still count.
 func (d Dispute) Majority(votes []Vote) []string {
 	ids := Majority(votes)
 	if !d.YieldsTo(where(votes, func(v *Vote) bool { return slices.Contains(ids, v.ID) })) {

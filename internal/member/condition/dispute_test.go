@@ -8,8 +8,8 @@ import (
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
-// votesOf writes each member as its hash, in lower case for a non-voter, or as "-" if it takes no part. A quote marks a copy
-// of the first member.
+// votesOf writes each member as its hash, in lower case for a non-voter, or as "-" if it takes no
+// part. A quote marks a copy of the first member.
 func votesOf(members string) (votes []Vote) {
 	for i, m := range strings.Fields(members) {
 		v := Vote{ID: string(rune('0' + i)), Nonvoter: m >= "a", Hash: strings.ToUpper(strings.Trim(m, "-'"))}

@@ -12,9 +12,11 @@ type Peer struct {
 	kv.Member
 	Condition       // zero if Err is set
 	Err       error // why the member has not reported its condition
-	// Old is true for a member of a format 1 release. It counts as well, but can neither compare nor send its state.
+	// Old is true for a member of a format 1 release. It counts as well, but can neither compare
+	// nor send its state.
 	Old bool
-	// Ready is known only to the leader. It is true if the member has caught up, so that it could lead at once.
+	// Ready is known only to the leader. It is true if the member has caught up, so that it could
+	// lead at once.
 	Ready bool
 }
 
@@ -28,8 +30,9 @@ type Situation struct {
 	Leader string // "" if none is known
 	// LogDamaged is true if log entries are damaged that the state contains already.
 	LogDamaged bool
-	// Trusted are the members whose state may replace this one's. For a Damaged member, they are those in which
-	// its last comparison has found no difference. For an Outvoted one, they are the majority, or nil if unknown.
+	// Trusted are the members whose state may replace this one's. For a Damaged member, they are
+	// those in which its last comparison has found no difference. For an Outvoted one, they are the
+	// majority, or nil if unknown.
 	Trusted []string
 }
 
@@ -78,8 +81,8 @@ func Next(s *Situation) Step {
 	return Step{}
 }
 
-// Successors returns the voters that could take over the leadership at once, the fittest first. A transfer to
-// another member would hold up writes until it has failed.
+// Successors returns the voters that could take over the leadership at once, the fittest first. A
+// transfer to another member would hold up writes until it has failed.
 func Successors(peers []Peer) []Peer {
 	peers = slices.DeleteFunc(slices.Clone(peers), func(p Peer) bool { return p.Err != nil || p.Nonvoter || !p.Ready })
 	slices.SortStableFunc(peers, func(a, b Peer) int { return cmp.Compare(a.reluctance(), b.reluctance()) })
@@ -89,7 +92,8 @@ func Successors(peers []Peer) []Peer {
 // Willing reports whether a member would keep the leadership.
 func (c *Condition) Willing() bool { return c.Grade.MayLead() && !c.Stopping && !c.AvoidsLeading }
 
-// reluctance orders the members that could lead. One that avoids it is still better than one that stops, or is unfit.
+// reluctance orders the members that could lead. One that avoids it is still better than one that
+// stops, or is unfit.
 func (c *Condition) reluctance() int {
 	n := int(max(c.Grade, Well))
 	switch {
@@ -103,8 +107,8 @@ func (c *Condition) reluctance() int {
 	return n
 }
 
-// replaceDamaged decides for a state that can still be read. It is an independent copy, and perhaps the only right
-// one. So it is compared before it is replaced.
+// replaceDamaged decides for a state that can still be read. It is an independent copy, and perhaps
+// the only right one. So it is compared before it is replaced.
 func replaceDamaged(s *Situation) Step {
 	sources := senders(s, nil)
 	switch trusted := senders(s, s.Trusted); {
@@ -119,7 +123,8 @@ func replaceDamaged(s *Situation) Step {
 	}
 }
 
-// replaceRefused decides for a state that counts in no comparison, so that replacing it costs no vote.
+// replaceRefused decides for a state that counts in no comparison, so that replacing it costs no
+// vote.
 func replaceRefused(s *Situation) Step {
 	var trusted []string
 	if s.Grade == Outvoted && slices.ContainsFunc(s.Peers, func(p Peer) bool { return slices.Contains(s.Trusted, p.ID) }) {
@@ -138,8 +143,8 @@ func fetch(s *Situation, from []Peer) Step {
 	return Step{Fetch, from}
 }
 
-// senders returns the peers that may send their state, among those in only unless that is empty. Those with a dispute come
-// last. Among the others, the leader does, because it has other work.
+// senders returns the peers that may send their state, among those in only unless that is empty.
+// Those with a dispute come last. Among the others, the leader does, because it has other work.
 func senders(s *Situation, only []string) []Peer {
 	peers := slices.DeleteFunc(slices.Clone(s.Peers), func(p Peer) bool {
 		return !p.sends() || (len(only) > 0 && !slices.Contains(only, p.ID))

@@ -49,7 +49,8 @@ func TestNext(t *testing.T) {
 	}
 }
 
-// TestKeepingAmongTwo checks that a state which was never compared outlasts a comparison that cannot fail.
+// TestKeepingAmongTwo checks that a state which was never compared outlasts a comparison that
+// cannot fail.
 func TestKeepingAmongTwo(t *testing.T) {
 	for r, want := range map[Replaced]Keeping{
 		{Grade: Unusable, Others: 1}:             KeepForOperator,
@@ -80,8 +81,9 @@ func TestWire(t *testing.T) {
 	}
 }
 
-// TestFlawedStateIsUsable checks that damage outside the state does not keep the only intact state from other members.
-// The clusters of cluster_test.go cannot show that, because their members always succeed in deleting a damaged log file.
+// TestFlawedStateIsUsable checks that damage outside the state does not keep the only intact state
+// from other members. The clusters of cluster_test.go cannot show that, because their members
+// always succeed in deleting a damaged log file.
 func TestFlawedStateIsUsable(t *testing.T) {
 	for _, f := range []Facts{{HasPeers: true, LogDamage: errFault}, {HasPeers: true, EarlierDamage: errFault}} {
 		if g, _ := f.Grade(); !g.MaySend() || !g.MayRead() || !g.MayApply() {

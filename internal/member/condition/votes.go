@@ -57,9 +57,9 @@ func weight(group []Vote) int {
 	return independent(where(group, func(v *Vote) bool { return !v.Nonvoter }))
 }
 
-// Majority returns the members that agree, if they may overrule all others, or nil. They must have at least two
-// independent states, and more than half of those of the voters. A voter that takes no part may side with anyone, so
-// it counts against them.
+// Majority returns the members that agree, if they may overrule all others, or nil. They must have
+// at least two independent states, and more than half of those of the voters. A voter that takes no
+// part may side with anyone, so it counts against them.
 func Majority(votes []Vote) []string {
 	groups := byHash(votes)
 	total := len(where(groups[""], func(v *Vote) bool { return !v.Nonvoter }))

@@ -4,10 +4,12 @@ import (
 	"github.com/replkv/replkv/store/raftlog"
 )
 
-// This file keeps a member that may not vote from electing itself. While it replays the log, its newest configuration
-// may be an old one in which it was the only voter. raft then sends no request that the transport could refuse. See also retime.
+// This file keeps a member that may not vote from electing itself. While it replays the log, its
+// newest configuration may be an old one in which it was the only voter. raft then sends no request
+// that the transport could refuse. See also retime.
 
-// voteStore is the stable store that raft uses. raft counts no vote that it could not store, not even its own.
+// voteStore is the stable store that raft uses. raft counts no vote that it could not store, not
+// even its own.
 type voteStore struct {
 	*raftlog.Guard
 	voter Voter

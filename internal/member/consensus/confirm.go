@@ -17,22 +17,23 @@ import (
 // VerifyLeader is not sufficient, because it also counts responses to requests sent before the
 // call.
 //
-// A round asks all voters, and the fastest answers are enough. Asking only a quorum would save CPU time, but a single
-// member may not get a processor for milliseconds.
+// A round asks all voters, and the fastest answers are enough. Asking only a quorum would save CPU
+// time, but a single member may not get a processor for milliseconds.
 type confirmer struct {
 	node   *Node
 	askers *wait.Pool
 	alone  atomic.Bool // whether the latest round had only one voter; it keeps soleIndex cheap in a cluster
 
 	mu sync.Mutex // guards the fields below
-	// round counts the read batches. Each request records the current round, and the response counts
-	// for all rounds up to that one.
+	// round counts the read batches. Each request records the current round, and the response
+	// counts for all rounds up to that one.
 	round uint64
 	peers map[string]*confirmPeer
 	acked chan struct{} // closed and replaced on each response
 }
 
-// confirmPeer limits the requests to a voter, so that a slow or dead peer does not cost one per round.
+// confirmPeer limits the requests to a voter, so that a slow or dead peer does not cost one per
+// round.
 type confirmPeer struct {
 	id     string
 	ctx    context.Context // canceled when the peer is no longer a voter
@@ -99,11 +100,12 @@ func (c *confirmer) awaitFirstCommand(ctx context.Context) {
 	}
 }
 
-// soleIndex returns the read index without a round, if this member leads and is the only voter. A round would ask nobody.
-// The voters are those of the latest configuration, so one that is being added counts before its entry is committed.
+// soleIndex returns the read index without a round, if this member leads and is the only voter. A
+// round would ask nobody. The voters are those of the latest configuration, so one that is being
+// added counts before its entry is committed.
 //
-// The index is the commit index, and not the applied one. A member without a vote may have applied an entry first, and a
-// read of a lease can show an entry while it is being applied.
+// The index is the commit index, and not the applied one. A member without a vote may have applied
+// an entry first, and a read of a lease can show an entry while it is being applied.
 func (c *confirmer) soleIndex() (index uint64, ok bool) {
 	if n := c.node; n.cfg.Alone { // saves a copy of the configuration
 		if !n.Leading() {
@@ -195,8 +197,8 @@ func (c *confirmer) count(voters []raft.Server, round, term uint64) (acked <-cha
 	return c.acked, yes, stale
 }
 
-// nextRequest returns the round that a request would cover if it were sent after this call. If ok is false, none is
-// needed, and the caller must end.
+// nextRequest returns the round that a request would cover if it were sent after this call. If ok
+// is false, none is needed, and the caller must end.
 func (c *confirmer) nextRequest(p *confirmPeer) (stamp uint64, addr string, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

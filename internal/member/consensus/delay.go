@@ -19,8 +19,9 @@ const slowestLink = 256 << 10
 // largeSend is the number of bytes from which their size may explain a delay.
 const largeSend = 16 << 10
 
-// delays measures how long this member holds up writes: by its disk, by pauses of its process, by waits for a processor, by
-// its state machine, and on the leader by entries that do not reach the followers.
+// delays measures how long this member holds up writes: by its disk, by pauses of its process, by
+// waits for a processor, by its state machine, and on the leader by entries that do not reach the
+// followers.
 type delays struct {
 	node        *Node
 	slowCommits atomic.Bool // see Node.SlowCommits
@@ -85,7 +86,8 @@ func (d *delays) run() {
 		peaks.note(n.cfg.Busy.Latency())
 		latency.limit = n.patience()
 		commit, applied := n.Raft().CommitIndex(), n.cfg.State.State().Index
-		// Before the first command of a term, the commit index may be a no-op, which is never applied.
+		// Before the first command of a term, the commit index may be a no-op, which is never
+		// applied.
 		delay = max(delay, applying.since(applied, applied < commit && n.cfg.State.State().CommandTerm == n.Raft().CurrentTerm()))
 		leads, last := n.Raft().State() == raft.Leader, n.Raft().LastIndex()
 		d.slowCommits.Store(latency.slow(leads, commit, last))
@@ -105,9 +107,9 @@ func (d *delays) run() {
 	}
 }
 
-// nextToCommit returns how many bytes may have to reach a follower before the commit index rises. The
-// rest of a wide window does not count: it is only in use on a link that has just been fast, and would
-// excuse a leader whose link has broken for much longer.
+// nextToCommit returns how many bytes may have to reach a follower before the commit index rises.
+// The rest of a wide window does not count: it is only in use on a link that has just been fast,
+// and would excuse a leader whose link has broken for much longer.
 func (n *Node) nextToCommit(commit uint64) int64 {
 	beyondBase := n.cfg.Log.BytesFrom(commit + 1 + entriesInFlight)
 	all := n.cfg.Log.BytesFrom(commit + 1)
@@ -132,8 +134,8 @@ func (s *standstill) since(index uint64, due bool) time.Duration {
 	return time.Since(s.began)
 }
 
-// commitLatency notices entries of the leader that take long to commit. The commit index can rise often although each
-// entry takes long, because several are in flight.
+// commitLatency notices entries of the leader that take long to commit. The commit index can rise
+// often although each entry takes long, because several are in flight.
 type commitLatency struct {
 	limit   time.Duration
 	waiting []appended // in order; only the first is older than the limit
@@ -164,6 +166,6 @@ func (c *commitLatency) slow(leads bool, commit, last uint64) bool {
 	return time.Since(c.slowAt) < 2*c.limit
 }
 
-// SlowCommits reports whether this member leads, and its entries take longer than an election timeout
-// to commit. That may be the followers' fault, so it is no reason to replace it.
+// SlowCommits reports whether this member leads, and its entries take longer than an election
+// timeout to commit. That may be the followers' fault, so it is no reason to replace it.
 func (n *Node) SlowCommits() bool { return n.delays.slowCommits.Load() }

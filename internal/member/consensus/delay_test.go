@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// TestSlowCommitsHaveNoGaps has two followers with slow disks take turns. Some commits then follow each other
-// quickly, although every entry takes long.
+// TestSlowCommitsHaveNoGaps has two followers with slow disks take turns. Some commits then follow
+// each other quickly, although every entry takes long.
 func TestSlowCommitsHaveNoGaps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const sample = time.Second / 4
@@ -32,7 +32,8 @@ func TestSlowCommitsHaveNoGaps(t *testing.T) {
 	})
 }
 
-// TestCommitOfOldEntryHidesNoOther checks that an entry counts from its own arrival, not from the commit of the one before.
+// TestCommitOfOldEntryHidesNoOther checks that an entry counts from its own arrival, not from the
+// commit of the one before.
 func TestCommitOfOldEntryHidesNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := commitLatency{limit: time.Second}

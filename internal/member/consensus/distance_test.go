@@ -10,8 +10,8 @@ import (
 	"github.com/replkv/replkv/internal/base/flight"
 )
 
-// TestNetworkTime checks that the leader counts the round trip to the farthest member of its nearest
-// quorum, and a follower twice that to the leader.
+// TestNetworkTime checks that the leader counts the round trip to the farthest member of its
+// nearest quorum, and a follower twice that to the leader.
 func TestNetworkTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNet(t, "a", "b", "c", "d", "e")
@@ -53,8 +53,8 @@ func TestNetworkTime(t *testing.T) {
 	})
 }
 
-// TestWideWindowExcusesNoLongerStandstill checks how many uncommitted bytes explain a commit index that
-// does not rise.
+// TestWideWindowExcusesNoLongerStandstill checks how many uncommitted bytes explain a commit index
+// that does not rise.
 func TestWideWindowExcusesNoLongerStandstill(t *testing.T) {
 	for _, c := range []struct{ entries, size, want int64 }{
 		{1, 1 << 10, 1 << 10},

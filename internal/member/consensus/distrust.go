@@ -19,14 +19,15 @@ import (
 
 const (
 	// A leader is slow if it delays writes by at least an eighth of the election timeout, at least
-	// harmlessDelay, and slowerBy times as much as this member would. A busy member also grants it the allowance.
+	// harmlessDelay, and slowerBy times as much as this member would. A busy member also grants it
+	// the allowance.
 	harmlessDelay = 100 * time.Millisecond
 	slowerBy      = 4
 	maxDoublings  = 6
 )
 
-// distrust replaces a leader that sends heartbeats but does not work: it cannot commit, its followers
-// cannot reach it, or it is far slower than they are.
+// distrust replaces a leader that sends heartbeats but does not work: it cannot commit, its
+// followers cannot reach it, or it is far slower than they are.
 //
 // Each voter probes the leader, and distrusts it once a fault has lasted. If enough voters to elect
 // another leader distrust it, they refuse its requests. It then steps down as if it were cut off.
@@ -34,8 +35,8 @@ const (
 //
 // Invariant: distrust only drops messages, which cannot affect raft's safety.
 //
-// One follower alone never refuses the requests, because the leader may need it for its quorum. raft's transfer of
-// leadership would not help, because it needs the appends that fail.
+// One follower alone never refuses the requests, because the leader may need it for its quorum.
+// raft's transfer of leadership would not help, because it needs the appends that fail.
 type distrust struct {
 	node    *Node
 	term    atomic.Uint64 // the term whose leader this member distrusts, or 0
@@ -73,8 +74,8 @@ type refusal struct {
 type replacement struct {
 	times int
 	at    time.Time
-	// superseded is true if a leader has worked since, and another one has failed after that. This member
-	// must campaign before that one, or it could be elected again.
+	// superseded is true if a leader has worked since, and another one has failed after that. This
+	// member must campaign before that one, or it could be elected again.
 	superseded bool
 }
 
@@ -90,7 +91,8 @@ func (d *distrust) takes(n timeouts.Multiple) time.Duration {
 	return n.Of(d.node.cfg.ElectionTimeout)
 }
 
-// run probes a new leader at once, then once per election timeout, and more often while it has a fault.
+// run probes a new leader at once, then once per election timeout, and more often while it has a
+// fault.
 func (d *distrust) run() {
 	for ctx := d.node.cfg.Ctx; ctx.Err() == nil; {
 		pause := d.takes(1)
@@ -227,9 +229,10 @@ func (d *distrust) replace(leader, addr string, term uint64) {
 	d.replaced[leader] = replacement{times: d.replaced[leader].times + 1, at: time.Now()}
 }
 
-// relent ends a refusal that would only cut off this member: the leader has no fault any more, and no majority
-// distrusts it. The probe alone is not enough, because a refused leader writes nothing, so its slow disk looks cured.
-// Once a majority refuses a leader, it is therefore replaced even if its fault ends.
+// relent ends a refusal that would only cut off this member: the leader has no fault any more, and
+// no majority distrusts it. The probe alone is not enough, because a refused leader writes nothing,
+// so its slow disk looks cured. Once a majority refuses a leader, it is therefore replaced even if
+// its fault ends.
 func (d *distrust) relent() bool {
 	s, r := d.refusal.Load(), &LeaderReport{}
 	r.Condition, r.Err = d.node.cfg.Peers.Probe(d.node.cfg.Ctx, s.leader, s.addr)
@@ -254,7 +257,8 @@ func (n *Node) Condition() transport.Condition {
 	return transport.Condition{Delay: n.delays.current(), Distrusts: n.distrust.term.Load(), Sending: n.delays.onTheirWay()}
 }
 
-// LeaderReport returns a follower's latest probe of the current leader. It is zero before the first.
+// LeaderReport returns a follower's latest probe of the current leader. It is zero before the
+// first.
 func (n *Node) LeaderReport() LeaderReport {
 	if r := n.distrust.report.Load(); r != nil && r.term == n.Raft().CurrentTerm() {
 		return *r

@@ -9,8 +9,9 @@ import (
 	"github.com/replkv/replkv/internal/member/timeouts"
 )
 
-// TestFormerLeaderCampaignsFirst checks that a leader that failed long ago does not wait as long as the one that
-// has just failed, which would otherwise be elected again because it has the longest log.
+// TestFormerLeaderCampaignsFirst checks that a leader that failed long ago does not wait as long as
+// the one that has just failed, which would otherwise be elected again because it has the longest
+// log.
 func TestFormerLeaderCampaignsFirst(t *testing.T) {
 	d := &distrust{node: &Node{cfg: Config{ElectionTimeout: time.Second}}, replaced: map[string]replacement{}}
 	d.replace("a", "a:1", 1)

@@ -14,13 +14,15 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file implements replkv.Config.WallClockTTL. The downtime is the time from the newest command of an earlier leader,
-// by that leader's wall clock, until now. A new leader adds it to the running time (see package clock) with the entry
-// that also replaces that wall clock, so a crash can neither lose the downtime nor count it twice.
+// This file implements replkv.Config.WallClockTTL. The downtime is the time from the newest command
+// of an earlier leader, by that leader's wall clock, until now. A new leader adds it to the running
+// time (see package clock) with the entry that also replaces that wall clock, so a crash can
+// neither lose the downtime nor count it twice.
 //
-// The running time also counts against the granted leases that are running. So the same entry sets their remaining times
-// again. If they are too many for one entry, earlier entries pause the others, and later entries set their times. Those
-// earlier entries repeat the old wall clock. A crash in between leaves these leases with their full TTL, which is safe.
+// The running time also counts against the granted leases that are running. So the same entry sets
+// their remaining times again. If they are too many for one entry, earlier entries pause the
+// others, and later entries set their times. Those earlier entries repeat the old wall clock. A
+// crash in between leaves these leases with their full TTL, which is safe.
 //
 // A paused lease is left alone, because the log does not know its last keep-alive.
 
@@ -30,15 +32,17 @@ const renewalsPerEntry = 1024
 // mostDowntime, about 70 years in milliseconds, keeps a wrong clock from using up the running time.
 const mostDowntime = clock.MaxMillis / 4
 
-// maxSkew is by how many milliseconds the leaders' wall clocks may differ before one of them counts as wrong.
+// maxSkew is by how many milliseconds the leaders' wall clocks may differ before one of them counts
+// as wrong.
 const maxSkew = 10_000
 
-// downtime returns the time since the newest command, or 0 if that is unknown. replicated is the highest wall clock of any command.
+// downtime returns the time since the newest command, or 0 if that is unknown. replicated is the
+// highest wall clock of any command.
 func downtime(c clock.State, replicated uint64, now time.Time) time.Duration {
 	from := c.Proposed
 	if from < replicated {
-		// The last leader's clock was behind, and this member's may be the one that is ahead. Counting from replicated
-		// would then count the last leader's term twice.
+		// The last leader's clock was behind, and this member's may be the one that is ahead.
+		// Counting from replicated would then count the last leader's term twice.
 		from += maxSkew
 	}
 	millis := uint64(max(0, now.UnixMilli()))
@@ -63,10 +67,12 @@ func whyUncounted(c clock.State, replicated uint64, now time.Time) string {
 	return ""
 }
 
-// countDowntime must succeed before this member proposes any other command in its term. Otherwise that command would replace
-// the old wall clock, or create a lease against which the downtime must not count.
+// countDowntime must succeed before this member proposes any other command in its term. Otherwise
+// that command would replace the old wall clock, or create a lease against which the downtime must
+// not count.
 //
-// It first applies all earlier entries, behind raft's barrier. That is no command, so it leaves the wall clock alone.
+// It first applies all earlier entries, behind raft's barrier. That is no command, so it leaves the
+// wall clock alone.
 func (n *Node) countDowntime() error {
 	term := n.Raft().CurrentTerm()
 	if n.cfg.WallClockLeases == nil || n.counted.Load() == term {
@@ -132,7 +138,8 @@ func (n *Node) proposeDowntime(term uint64) error {
 	return err
 }
 
-// runningLeases returns the granted leases whose time runs in the log, and whether that of any key with a TTL does.
+// runningLeases returns the granted leases whose time runs in the log, and whether that of any key
+// with a TTL does.
 func runningLeases(table *leasetable.Table) (granted []leasetable.Lease, anyOwn bool) {
 	table.Lock() // nothing is applied meanwhile
 	defer table.Unlock()

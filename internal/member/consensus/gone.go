@@ -17,21 +17,24 @@ import (
 	"github.com/replkv/replkv/internal/member/timeouts"
 )
 
-// goneWatch replaces a leader whose process has ended, without waiting for a timeout. Package campaign decides.
+// goneWatch replaces a leader whose process has ended, without waiting for a timeout. Package
+// campaign decides.
 //
 // Invariant: it only chooses when an election begins, which cannot affect raft's safety.
 //
-// The finding that the leader is gone travels in distrust's RPC, but in its own field. A member of v0.3.0 would otherwise
-// count it towards a refusal and a probation. Such a member reports no finding.
+// The finding that the leader is gone travels in distrust's RPC, but in its own field. A member of
+// v0.3.0 would otherwise count it towards a refusal and a probation. Such a member reports no
+// finding.
 //
-// The election takes a round trip and 8 to 11 syncs: the term and the vote go to the log and then to the floor file, and a
-// voter also stores the candidate's ID. The syncs cannot be combined. raft stores the term and the vote in separate calls,
-// and a floor file that is ahead of the log would make a crash look like lost data.
+// The election takes a round trip and 8 to 11 syncs: the term and the vote go to the log and then
+// to the floor file, and a voter also stores the candidate's ID. The syncs cannot be combined. raft
+// stores the term and the vote in separate calls, and a floor file that is ahead of the log would
+// make a crash look like lost data.
 type goneWatch struct {
 	node  *Node
 	peers vacancy.Peers
-	// found is this member's report while it finds its leader gone. It does not follow the log, so that all
-	// members rank the same reports.
+	// found is this member's report while it finds its leader gone. It does not follow the log, so
+	// that all members rank the same reports.
 	found   atomic.Pointer[vacancy.Report]
 	term    atomic.Uint64            // the latest term whose leader it has found gone, unless that was wrong
 	vacant  atomic.Bool              // it has found its leader gone, and is waiting for the election
@@ -62,7 +65,8 @@ func (g *goneWatch) run() {
 	}
 }
 
-// check campaigns if the leader is gone, once this member's delay has passed. ctx ends when the leader changes.
+// check campaigns if the leader is gone, once this member's delay has passed. ctx ends when the
+// leader changes.
 func (g *goneWatch) check(ctx context.Context, l Leader, e Election) {
 	n := g.node
 	ctx, cancel := context.WithTimeout(ctx, n.timing().CampaignTime()) // then raft's own timeout applies
@@ -87,8 +91,8 @@ func (g *goneWatch) check(ctx context.Context, l Leader, e Election) {
 	g.fill(ctx, l.ID, own)
 }
 
-// fill publishes the finding that the term of own has no leader, and campaigns after this member's delay. The
-// finding stands until ctx is done. former is the leader that is gone.
+// fill publishes the finding that the term of own has no leader, and campaigns after this member's
+// delay. The finding stands until ctx is done. former is the leader that is gone.
 func (g *goneWatch) fill(ctx context.Context, former string, own vacancy.Report) {
 	n := g.node
 	own.Gone = true
@@ -104,8 +108,9 @@ func (g *goneWatch) fill(ctx context.Context, former string, own vacancy.Report)
 	<-ctx.Done()
 }
 
-// rankAgain repeats the election after the term of e if it is lost. That happens if the leader's last entries arrive after
-// the followers have compared their logs. No more can arrive in the next term, so the second comparison holds.
+// rankAgain repeats the election after the term of e if it is lost. That happens if the leader's
+// last entries arrive after the followers have compared their logs. No more can arrive in the next
+// term, so the second comparison holds.
 func (g *goneWatch) rankAgain(e Election) {
 	n, term := g.node, e.Term+1
 	ctx, cancel := context.WithTimeout(n.cfg.Ctx, n.timing().CampaignTime())
@@ -138,8 +143,9 @@ func (g *goneWatch) noteRefusal(term uint64) {
 	wait.Wake(g.refusals)
 }
 
-// stillRefuses reports whether a member was the last leader, was deposed because it refused connections, and still does. It
-// may be running behind a firewall, and would only be deposed again.
+// stillRefuses reports whether a member was the last leader, was deposed because it refused
+// connections, and still does. It may be running behind a firewall, and would only be deposed
+// again.
 func (g *goneWatch) stillRefuses(id string) bool {
 	e := g.deposed.Load()
 	return e != nil && e.LeaderID == id && e.Term == g.node.leader.ledTerm.Load() && g.peers.RefusedSince(id, e.At)
@@ -163,7 +169,8 @@ func (g *goneWatch) isGone(ctx context.Context, l Leader, e Election) bool {
 	}
 }
 
-// awaitDelay follows the reports of the other followers, and returns true once this member should campaign.
+// awaitDelay follows the reports of the other followers, and returns true once this member should
+// campaign.
 func (g *goneWatch) awaitDelay(ctx context.Context, leader string, own vacancy.Report) bool {
 	n := g.node
 	voters := g.node.Voters()
@@ -234,15 +241,16 @@ func (g *goneWatch) will() vacancy.Will {
 	return g.node.cfg.Will()
 }
 
-// prepare opens the connection to a member that may soon be this one's leader or follower. Its handshakes then overlap
-// with the election.
+// prepare opens the connection to a member that may soon be this one's leader or follower. Its
+// handshakes then overlap with the election.
 func (n *Node) prepare(id string) {
 	if n.cfg.Vacancy != nil {
 		n.cfg.Vacancy.Prepare(id)
 	}
 }
 
-// ExpectElection opens the connections that this member would need as the next leader or its follower.
+// ExpectElection opens the connections that this member would need as the next leader or its
+// follower.
 func (n *Node) ExpectElection() {
 	leader, _, _ := n.Leader()
 	for _, v := range n.otherFollowers(n.Voters(), leader) {

@@ -10,11 +10,12 @@ import (
 	"github.com/replkv/replkv/internal/base/busy"
 )
 
-// This file keeps a busy leader in office. raft sends a heartbeat only after the answer to the one before, and steps down
-// if answers are a lease apart. That lease cannot be changed while raft runs.
+// This file keeps a busy leader in office. raft sends a heartbeat only after the answer to the one
+// before, and steps down if answers are a lease apart. That lease cannot be changed while raft
+// runs.
 //
-// A busy leader that hears nothing still steps down, after the allowance and one election timeout. An idle leader with slow
-// followers does so after one and a half timeouts.
+// A busy leader that hears nothing still steps down, after the allowance and one election timeout.
+// An idle leader with slow followers does so after one and a half timeouts.
 
 // contacts records the latest real answer of each other member.
 type contacts struct {
@@ -32,8 +33,8 @@ type contact struct {
 	slowSince time.Time // when the first of an unbroken series of slow answers arrived; set by note
 }
 
-// slowAnswer returns took if it is between half a lease and a whole one, and otherwise 0. raft's pause before each
-// heartbeat can make such answers seem more than a lease apart.
+// slowAnswer returns took if it is between half a lease and a whole one, and otherwise 0. raft's
+// pause before each heartbeat can make such answers seem more than a lease apart.
 func slowAnswer(took, lease time.Duration) time.Duration {
 	if took < lease/2 || took >= lease {
 		return 0
@@ -41,7 +42,8 @@ func slowAnswer(took, lease time.Duration) time.Duration {
 	return took
 }
 
-// note records the outcome of a request that this member has sent as the leader or candidate of term.
+// note records the outcome of a request that this member has sent as the leader or candidate of
+// term.
 func (c *contacts) note(id raft.ServerID, term uint64, outcome contact) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -57,8 +59,9 @@ func (c *contacts) note(id raft.ServerID, term uint64, outcome contact) {
 	c.newest[id] = outcome
 }
 
-// within reports whether the member has accepted a request of term that is less than d old, and no later one has failed.
-// A vote may be older, because it must last until the answer to the first heartbeat.
+// within reports whether the member has accepted a request of term that is less than d old, and no
+// later one has failed. A vote may be older, because it must last until the answer to the first
+// heartbeat.
 func (c *contacts) within(d time.Duration, id raft.ServerID, term uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -68,8 +71,9 @@ func (c *contacts) within(d time.Duration, id raft.ServerID, term uint64) bool {
 	return term == c.term && c.newest[id].follows && time.Since(c.newest[id].asked) < d
 }
 
-// slow reports whether the member's latest answer in term was slow, and is less than d old. The request must have been
-// sent after another slow answer, because a single pause of the network also delays all requests that are under way.
+// slow reports whether the member's latest answer in term was slow, and is less than d old. The
+// request must have been sent after another slow answer, because a single pause of the network also
+// delays all requests that are under way.
 func (c *contacts) slow(d time.Duration, id raft.ServerID, term uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -77,12 +81,12 @@ func (c *contacts) slow(d time.Duration, id raft.ServerID, term uint64) bool {
 	return term == c.term && !last.slowSince.IsZero() && !last.asked.Before(last.slowSince) && time.Since(last.asked)-last.took < d
 }
 
-// heartbeat sends a heartbeat, unless the follower has just accepted a probe. That saves a third of the CPU time of an
-// idle cluster. If this process is busy or the follower is slow, it reports success before the answer, provided that
-// there is a recent one to an earlier request.
+// heartbeat sends a heartbeat, unless the follower has just accepted a probe. That saves a third of
+// the CPU time of an idle cluster. If this process is busy or the follower is slow, it reports
+// success before the answer, provided that there is a recent one to an earlier request.
 //
-// Invariant: only raft's lease sees these successes. A heartbeat commits nothing, the observer learns only real outcomes,
-// and reads do not use raft's VerifyLeader.
+// Invariant: only raft's lease sees these successes. A heartbeat commits nothing, the observer
+// learns only real outcomes, and reads do not use raft's VerifyLeader.
 func (t *watchedTransport) heartbeat(id raft.ServerID, to raft.ServerAddress, req raft.AppendEntriesRequest) (raft.AppendEntriesResponse, error) {
 	presumed := raft.AppendEntriesResponse{RPCHeader: req.RPCHeader, Term: req.Term, Success: true}
 	if t.probed(id, req.Term) {
@@ -107,8 +111,8 @@ func (t *watchedTransport) heartbeat(id raft.ServerID, to raft.ServerAddress, re
 	return presumed, nil
 }
 
-// onlyLate reports whether this process is busy enough, or the follower slow enough, to explain the time since the
-// follower's last answer. raft's lease begins after that.
+// onlyLate reports whether this process is busy enough, or the follower slow enough, to explain the
+// time since the follower's last answer. raft's lease begins after that.
 func (t *watchedTransport) onlyLate(id raft.ServerID, term uint64) bool {
 	return t.contacts.within(t.node.cfg.Busy.Allowance(), id, term) || t.contacts.slow(t.node.lease/2, id, term)
 }

@@ -12,14 +12,15 @@ import (
 // linkMemory is how long a measured speed is used.
 const linkMemory = 30 * time.Second
 
-// ownLink knows how fast a follower could send data to the other followers. Only distrust.run uses it.
+// ownLink knows how fast a follower could send data to the other followers. Only distrust.run uses
+// it.
 type ownLink struct {
 	speed    int64 // bytes per second; 0 if no other follower answers
 	measured time.Time
 }
 
-// asSlow reports whether the leader's delay comes from large messages that this member would not send
-// much faster. An election would then only make their transfer start over.
+// asSlow reports whether the leader's delay comes from large messages that this member would not
+// send much faster. An election would then only make their transfer start over.
 func (l *ownLink) asSlow(n *Node, leader string, c transport.Condition) bool {
 	if c.Sending == 0 {
 		return false

@@ -13,7 +13,8 @@ import (
 	"github.com/replkv/replkv/transport"
 )
 
-// This file says what a Node needs of the other parts of a member. It calls them from any goroutine.
+// This file says what a Node needs of the other parts of a member. It calls them from any
+// goroutine.
 
 // Peers sends requests to the other members. *transport.Transport implements it.
 type Peers interface {
@@ -41,13 +42,14 @@ type State interface {
 type Dir interface {
 	// Denies returns an error if may does not accept the member's grade.
 	Denies(may func(condition.Grade) bool) error
-	// AcceptEntries and AcceptState return an error that wraps kv.ErrQuota if the member must not store that many bytes.
+	// AcceptEntries and AcceptState return an error that wraps kv.ErrQuota if the member must not
+	// store that many bytes.
 	AcceptEntries(bytes int64) error
 	AcceptState(bytes int64) error
 	// RefusesEntries reports whether they have recently done so. It does not wait for the disk.
 	RefusesEntries() bool
-	// RecordDiverged records that the leader lacks committed entries, and returns the error to stop with. It may wait for
-	// the disk.
+	// RecordDiverged records that the leader lacks committed entries, and returns the error to stop
+	// with. It may wait for the disk.
 	RecordDiverged(evidence string) error
 	// FirstRevision returns the revision at which a founded state goes on.
 	FirstRevision(founded store.State, now time.Time) kv.Revision
@@ -57,8 +59,8 @@ type Dir interface {
 type Machine interface {
 	raft.BatchingFSM
 	raft.SnapshotStore
-	// Sending is called before a snapshot from Open is sent to a follower. It may shorten data, and change req.Size
-	// to match. Unless it fails, ended gets the outcome.
+	// Sending is called before a snapshot from Open is sent to a follower. It may shorten data, and
+	// change req.Size to match. Unless it fails, ended gets the outcome.
 	Sending(to string, req *raft.InstallSnapshotRequest, data io.Reader) (ended func(error), err error)
 }
 
@@ -70,16 +72,18 @@ type Voter interface {
 
 // An Observer is told what the node sees. Only Resigning may block.
 type Observer interface {
-	// Resigning is called before this member hands over its leadership. It may commit entries until ctx is done.
+	// Resigning is called before this member hands over its leadership. It may commit entries until
+	// ctx is done.
 	Resigning(ctx context.Context)
 	// Looked is called when the leader has changed, and also twice per election timeout.
 	Looked()
-	// Elected is called when the leader or the term has changed. again is true if this member had only
-	// lost contact with the same leader.
+	// Elected is called when the leader or the term has changed. again is true if this member had
+	// only lost contact with the same leader.
 	Elected(e Election, again bool)
 	// Reached is called with the outcome of every request to another member.
 	Reached(id string, err error)
-	// Full is called on the leader, in place of Reached, when a follower has refused a request for lack of space.
+	// Full is called on the leader, in place of Reached, when a follower has refused a request for
+	// lack of space.
 	Full(id string)
 	// Matched is called on the leader when a follower's log is known to match the leader's up to
 	// index matched. last is the index of the leader's newest entry.

@@ -13,8 +13,9 @@ import (
 	"github.com/replkv/replkv/internal/member/timeouts"
 )
 
-// preVotes keeps two members from passing the pre-vote for one term. raft grants any number of pre-votes, also while it asks
-// for them itself. In a busy process, both followers would pass and split the vote. campaign.Contest decides.
+// preVotes keeps two members from passing the pre-vote for one term. raft grants any number of
+// pre-votes, also while it asks for them itself. In a busy process, both followers would pass and
+// split the vote. campaign.Contest decides.
 type preVotes struct {
 	node *Node
 
@@ -28,10 +29,12 @@ type preVotes struct {
 	retry    chan struct{}  // closed and replaced when those requests should be repeated at once
 }
 
-// contestGraces is after how many grace periods a contest is forgotten, so that a later one for the same term has its own.
+// contestGraces is after how many grace periods a contest is forgotten, so that a later one for the
+// same term has its own.
 const contestGraces = 3
 
-// contestLocked returns the contest for term, which is empty if that term is over. candidate is nil unless it asks for a pre-vote.
+// contestLocked returns the contest for term, which is empty if that term is over. candidate is nil
+// unless it asks for a pre-vote.
 func (v *preVotes) contestLocked(term uint64, candidate *vacancy.Report) campaign.Contest {
 	n := v.node
 	if term < v.term {
@@ -72,8 +75,8 @@ func (v *preVotes) supports(candidate vacancy.Report) bool {
 	return objection == nil
 }
 
-// ask calls send, unless this member holds back its campaign. It returns whether the pre-vote counts, and a channel that is
-// closed if it is worth asking again at once.
+// ask calls send, unless this member holds back its campaign. It returns whether the pre-vote
+// counts, and a channel that is closed if it is worth asking again at once.
 func (v *preVotes) ask(id string, term uint64, send func() (granted bool)) (granted bool, retry <-chan struct{}) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -12,18 +12,20 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file has both sides of a follower's refusal to store more. Dir decides on it. The refusal is an error in place of raft's
-// answer, because raft would take any answer but a success as a reason to send older entries. Heartbeats and votes pass.
+// This file has both sides of a follower's refusal to store more. Dir decides on it. The refusal is
+// an error in place of raft's answer, because raft would take any answer but a success as a reason
+// to send older entries. Heartbeats and votes pass.
 //
-// The follower also refuses appends without entries, so the leader never counts it as caught up. The leader's verdict, the
-// promoter and the readiness gate go by these answers, because the follower's condition may be five election timeouts old.
-// The leader truncates its own log as usual.
+// The follower also refuses appends without entries, so the leader never counts it as caught up.
+// The leader's verdict, the promoter and the readiness gate go by these answers, because the
+// follower's condition may be five election timeouts old. The leader truncates its own log as
+// usual.
 
 // entryOverhead is more than the log needs for an entry beside its data.
 const entryOverhead = 128
 
-// roomForAppend returns an error if this member must not store the entries. raft stores nothing from a deposed leader,
-// which needs raft's answer to learn the term.
+// roomForAppend returns an error if this member must not store the entries. raft stores nothing
+// from a deposed leader, which needs raft's answer to learn the term.
 func (n *Node) roomForAppend(req *raft.AppendEntriesRequest) error {
 	if term, _ := n.Term(); req.Term < term {
 		return nil
@@ -35,7 +37,8 @@ func (n *Node) roomForAppend(req *raft.AppendEntriesRequest) error {
 	return n.cfg.Dir.AcceptEntries(bytes)
 }
 
-// roomForSnapshot is like roomForAppend. If raft found the lack of space itself, it would still read the whole snapshot.
+// roomForSnapshot is like roomForAppend. If raft found the lack of space itself, it would still
+// read the whole snapshot.
 func (n *Node) roomForSnapshot(req *raft.InstallSnapshotRequest) error {
 	if term, _ := n.Term(); req.Term < term {
 		return nil
@@ -55,8 +58,9 @@ func (t *watchedTransport) noteSent(id raft.ServerID, err error) {
 	}
 }
 
-// awaitRoom asks a follower that has refused something once per election timeout, with req but without its entries. It
-// returns when the follower stops refusing, when raft no longer needs the answer, or when it is time for another offer.
+// awaitRoom asks a follower that has refused something once per election timeout, with req but
+// without its entries. It returns when the follower stops refusing, when raft no longer needs the
+// answer, or when it is time for another offer.
 func (t *watchedTransport) awaitRoom(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest) {
 	ctx, cancel := context.WithTimeout(t.node.cfg.Ctx, timeouts.OfferAgain.Of(t.node.cfg.ElectionTimeout))
 	defer cancel()

@@ -12,8 +12,9 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// seal ends the writes of callers on a leader that goes on working for the archive. Those writes are the batches
-// with a session, whether they come from this member, from a remote client, or from a non-voter.
+// seal ends the writes of callers on a leader that goes on working for the archive. Those writes
+// are the batches with a session, whether they come from this member, from a remote client, or from
+// a non-voter.
 type seal struct {
 	closed atomic.Bool
 	writes atomic.Int64 // that have passed the seal, and have no answer yet
@@ -34,8 +35,9 @@ func (s *seal) submit(ctx context.Context, raw []byte, do func(context.Context, 
 	return do(ctx, raw)
 }
 
-// Seal makes this member refuse all writes of callers for good. It waits for those in progress, until ctx is done. The
-// state then has every write that is ever acknowledged. The member's own commands still work.
+// Seal makes this member refuse all writes of callers for good. It waits for those in progress,
+// until ctx is done. The state then has every write that is ever acknowledged. The member's own
+// commands still work.
 func (n *Node) Seal(ctx context.Context) {
 	n.seal.closed.Store(true)
 	for n.seal.writes.Load() > 0 && wait.Pause(ctx, nil, time.Millisecond) == nil {

@@ -14,8 +14,9 @@ type abstainer struct{ bystander }
 
 func (abstainer) MayVote() error { return errors.New("its directory is new") }
 
-// TestRejectedAppendIsNoSilence lets a member meet its first leader in an append that it has to reject. raft does not
-// count that as contact. The member is the only voter in its log, so a campaign would raise its term and depose the leader.
+// TestRejectedAppendIsNoSilence lets a member meet its first leader in an append that it has to
+// reject. raft does not count that as contact. The member is the only voter in its log, so a
+// campaign would raise its term and depose the leader.
 func TestRejectedAppendIsNoSilence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &network{t: t, nodes: map[string]*Node{}, trans: map[string]*raft.InmemTransport{}}

@@ -10,23 +10,23 @@ import (
 
 // This file writes what only the leader knows into each entry.
 
-// termStart is when this member applied the first command of a term, or with WallClockTTL, the barrier before that
-// command. If it has counted the downtime, that lies after at, too.
+// termStart is when this member applied the first command of a term, or with WallClockTTL, the
+// barrier before that command. If it has counted the downtime, that lies after at, too.
 type termStart struct {
 	term uint64
 	at   time.Time
 }
 
-// noteTerm starts the clock of a new term. Every entry of an earlier leader was proposed before that moment, so no
-// time counts twice.
+// noteTerm starts the clock of a new term. Every entry of an earlier leader was proposed before
+// that moment, so no time counts twice.
 func (n *Node) noteTerm(st *store.State) {
 	if s := n.termStart.Load(); s == nil || s.term < st.CommandTerm {
 		n.termStart.CompareAndSwap(s, &termStart{st.CommandTerm, time.Now()})
 	}
 }
 
-// RunningTime returns the running time, in milliseconds, that an entry would get if it were proposed now. ok is false unless this
-// member leads in term, and has applied a command of it.
+// RunningTime returns the running time, in milliseconds, that an entry would get if it were
+// proposed now. ok is false unless this member leads in term, and has applied a command of it.
 func (n *Node) RunningTime(term uint64) (millis uint64, ok bool) {
 	st := n.cfg.State.State()
 	if st.CommandTerm != term || !n.Leads(term) {

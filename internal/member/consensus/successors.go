@@ -12,15 +12,16 @@ import (
 	"github.com/replkv/replkv/internal/member/timeouts"
 )
 
-// successors finds the followers that have the same fault as a leader that is about to be replaced: large packets
-// to or from them are lost. Votes are small, so such a member could be elected, and would have to be replaced in turn.
+// successors finds the followers that have the same fault as a leader that is about to be replaced:
+// large packets to or from them are lost. Votes are small, so such a member could be elected, and
+// would have to be replaced in turn.
 type successors struct {
 	doubted atomic.Pointer[[]string]
 	checked time.Time // when the fault began for which check has run; only used by distrust.run
 }
 
-// check sends a large request to each other follower, once for each fault of the leader. faultySince is zero
-// if the leader has none.
+// check sends a large request to each other follower, once for each fault of the leader.
+// faultySince is zero if the leader has none.
 func (s *successors) check(n *Node, leader string, faultySince time.Time) {
 	if faultySince.IsZero() {
 		s.doubted.Store(nil)
@@ -41,7 +42,8 @@ func (s *successors) check(n *Node, leader string, faultySince time.Time) {
 	})
 }
 
-// doubted returns the followers that did not pass. If none passed, the fault is probably this member's own.
+// doubted returns the followers that did not pass. If none passed, the fault is probably this
+// member's own.
 func doubted(followers []raft.Server, passed []bool) (ids []string) {
 	for i, v := range followers {
 		if !passed[i] && slices.Contains(passed, true) {

@@ -46,15 +46,16 @@ func (n *Node) retime() {
 	}
 }
 
-// lookForLeader makes a follower's main loop check immediately whether the last heartbeat is too old.
+// lookForLeader makes a follower's main loop check immediately whether the last heartbeat is too
+// old.
 func (n *Node) lookForLeader() {
 	n.retiming.Lock()
 	defer n.retiming.Unlock()
 	n.wakeRaftLocked()
 }
 
-// wakeRaftLocked makes raft's main loop look at its timeouts. That happens only if the heartbeat timeout gets shorter,
-// so it shortens that and then restores it.
+// wakeRaftLocked makes raft's main loop look at its timeouts. That happens only if the heartbeat
+// timeout gets shorter, so it shortens that and then restores it.
 func (n *Node) wakeRaftLocked() {
 	c := n.Raft().ReloadableConfig()
 	shorter := c

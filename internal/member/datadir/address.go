@@ -23,8 +23,8 @@ func OwnerID(fs disk.FS, dir string) string {
 	return d.id
 }
 
-// Moves reports whether the applied configuration or a later one lists this member, but none of them
-// lists it at Config.Addr.
+// Moves reports whether the applied configuration or a later one lists this member, but none of
+// them lists it at Config.Addr.
 func (d *Dir) Moves() (bool, error) {
 	applied, err := d.configuration()
 	if err != nil {

@@ -7,9 +7,9 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// adopt prepares a directory that has just been locked. It syncs the directory, because a process that
-// was killed may not have synced the name of the identity or the floor file. It also warns if other
-// users have access, but does not change the mode, which may be intentional.
+// adopt prepares a directory that has just been locked. It syncs the directory, because a process
+// that was killed may not have synced the name of the identity or the floor file. It also warns if
+// other users have access, but does not change the mode, which may be intentional.
 func (c *Config) adopt() error {
 	info, err := c.FS.Stat(c.Dir)
 	if err != nil {

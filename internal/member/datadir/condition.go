@@ -10,7 +10,8 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// This file gathers the facts for the member's condition. Other packages ask for the condition, and not for the facts.
+// This file gathers the facts for the member's condition. Other packages ask for the condition, and
+// not for the facts.
 
 var (
 	errOutvoted      = fmt.Errorf("%w: the state was found to differ from that of the other members", kv.ErrCorrupt)
@@ -38,8 +39,8 @@ func (d *Dir) Grade() (condition.Grade, error) {
 	return f.Grade()
 }
 
-// Denies returns the cause of the member's grade, unless may accepts that grade. may is a method of Grade,
-// such as condition.Grade.MayRead. Denies is cheap enough for each call of a user.
+// Denies returns the cause of the member's grade, unless may accepts that grade. may is a method of
+// Grade, such as condition.Grade.MayRead. Denies is cheap enough for each call of a user.
 func (d *Dir) Denies(may func(condition.Grade) bool) error {
 	f := d.facts()
 	if g, why := f.Grade(); !may(g) {
@@ -48,7 +49,8 @@ func (d *Dir) Denies(may func(condition.Grade) bool) error {
 	return nil
 }
 
-// Checkpoint returns a checkpoint of the state for another member or a backup, if the member may send one.
+// Checkpoint returns a checkpoint of the state for another member or a backup, if the member may
+// send one.
 func (d *Dir) Checkpoint() (*store.Checkpoint, error) {
 	if err := d.Denies(condition.Grade.MaySend); err != nil {
 		return nil, err
@@ -59,7 +61,8 @@ func (d *Dir) Checkpoint() (*store.Checkpoint, error) {
 // SetDiskFull records why the disk has too little room, or nil if it has enough.
 func (d *Dir) SetDiskFull(why error) { d.diskFull.Store(&why) }
 
-// EarlierDamage returns an error if damage was found before this start, until a scrub has verified the files.
+// EarlierDamage returns an error if damage was found before this start, until a scrub has verified
+// the files.
 func (d *Dir) EarlierDamage() error {
 	if d.earlierDamage.Load() {
 		return errEarlierDamage
@@ -70,8 +73,8 @@ func (d *Dir) EarlierDamage() error {
 // Damaged receives a value after the state has found damage.
 func (d *Dir) Damaged() <-chan struct{} { return d.damaged }
 
-// Outvote makes the member refuse its state, also after a restart, because it differs from that of a majority.
-// Calls of Outvote and Replace must not overlap.
+// Outvote makes the member refuse its state, also after a restart, because it differs from that of
+// a majority. Calls of Outvote and Replace must not overlap.
 func (d *Dir) Outvote(majority []string, why error) error {
 	d.outvoted.Store(true)
 	d.State.Refuse(why)

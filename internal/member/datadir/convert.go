@@ -131,7 +131,8 @@ func (d *Dir) prepareWithoutState() error {
 	return errors.Join(err, l.Close())
 }
 
-// stageLog copies the log to stagedName. stateSpace is how much space the state will need afterwards.
+// stageLog copies the log to stagedName. stateSpace is how much space the state will need
+// afterwards.
 func (c *Config) stageLog(old oldLog, stateSpace uint64) error {
 	dir := c.path(logName)
 	staged := c.FS.PathJoin(dir, stagedName)
@@ -202,8 +203,8 @@ func (c *Config) abandonConversion() error {
 	return c.FS.RemoveAll(c.FS.PathJoin(c.Dir, logName, stagedName))
 }
 
-// finishConversion replaces the log in a member's directory with its copy, if there is one. The state
-// must not have format 0.
+// finishConversion replaces the log in a member's directory with its copy, if there is one. The
+// state must not have format 0.
 func (c *Config) finishConversion(dir string) error {
 	fs := c.FS
 	dir = fs.PathJoin(dir, logName)
@@ -250,8 +251,8 @@ func (c *Config) finishConversion(dir string) error {
 
 // dropFirstEntry makes sure that a log of format 0 does not begin at index 1. A new member would
 // otherwise receive the whole log, and apply it by other rules. Without the first entry, the leader
-// has to send its state instead, which records the rules. The entries up to index committed are known
-// to be committed.
+// has to send its state instead, which records the rules. The entries up to index committed are
+// known to be committed.
 func dropFirstEntry(s *store.Store, l raft.LogStore, committed uint64) error {
 	if !s.State().Format0Rules() {
 		return nil

@@ -12,7 +12,8 @@ import (
 	"github.com/replkv/replkv/store/raftlog"
 )
 
-// scrubbableLog is a log that can find damage, and get rid of it, while it is in use. *raftlog.Log is one.
+// scrubbableLog is a log that can find damage, and get rid of it, while it is in use. *raftlog.Log
+// is one.
 type scrubbableLog interface {
 	Scrub(read func(bytes int64) error) error
 	Damage() error
@@ -35,8 +36,8 @@ func (d *Dir) LogDamage() error {
 	return d.scrubbable.Damage()
 }
 
-// DropDamagedLog deletes the damaged files of the log, if the state contains all of their entries and a
-// later one.
+// DropDamagedLog deletes the damaged files of the log, if the state contains all of their entries
+// and a later one.
 func (d *Dir) DropDamagedLog() error {
 	durable, err := d.Flush()
 	if err != nil {
@@ -45,9 +46,9 @@ func (d *Dir) DropDamagedLog() error {
 	return d.scrubbable.DropDamaged(durable)
 }
 
-// openUsableLog opens the log, without any damaged entries that the state contains. If raft still could not start on
-// it, and other voters have its entries, it sets the log aside and begins an empty one. The floor then restores the
-// term and the vote.
+// openUsableLog opens the log, without any damaged entries that the state contains. If raft still
+// could not start on it, and other voters have its entries, it sets the log aside and begins an
+// empty one. The floor then restores the term and the vote.
 func (d *Dir) openUsableLog(floor *raftlog.Floor) (raftlog.Store, error) {
 	c := d.cfg
 	known := floor.State().Term
@@ -125,7 +126,8 @@ func (d *Dir) hasOtherVoters() bool {
 	return false
 }
 
-// DropLogsSetAside deletes the damaged logs that Open has set aside. Call it once the member has caught up.
+// DropLogsSetAside deletes the damaged logs that Open has set aside. Call it once the member has
+// caught up.
 func (d *Dir) DropLogsSetAside() error {
 	names, err := d.cfg.named(damagedLogPrefix)
 	for _, name := range names {

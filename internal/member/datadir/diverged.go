@@ -9,11 +9,12 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// divergedName is a file that exists once the member has met a leader that lacks committed entries. A later leader may
-// send a snapshot that no longer shows this, so Open refuses the directory.
+// divergedName is a file that exists once the member has met a leader that lacks committed entries.
+// A later leader may send a snapshot that no longer shows this, so Open refuses the directory.
 const divergedName = "diverged"
 
-// RecordDiverged records that the cluster has lost entries that this directory has. It returns the error to stop with.
+// RecordDiverged records that the cluster has lost entries that this directory has. It returns the
+// error to stop with.
 func (d *Dir) RecordDiverged(evidence string) error {
 	c := d.cfg
 	c.Logger.Error("the leader lacks committed entries", "evidence", evidence)

@@ -12,11 +12,12 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// This file keeps a member that waits for a repair from filling its disk. Such a member cannot free space by itself,
-// because it may delete no entry that it has not applied. So it refuses what the leader sends, and keeps the rest of the
-// disk for its term, its vote and its next start.
+// This file keeps a member that waits for a repair from filling its disk. Such a member cannot free
+// space by itself, because it may delete no entry that it has not applied. So it refuses what the
+// leader sends, and keeps the rest of the disk for its term, its vote and its next start.
 
-// Shortage describes the disk of a member that waits for a repair. It is zero unless a lack of space is in the way.
+// Shortage describes the disk of a member that waits for a repair. It is zero unless a lack of
+// space is in the way.
 type Shortage struct {
 	Lacks     disk.Resource
 	Refuses   bool     // the member accepts no entries
@@ -40,11 +41,13 @@ type intake struct {
 
 // lacks returns the resource that keeps a member from accepting an offer, or "".
 //
-// The log leaves as much free as Open wants, so that the ballast outlasts restarts. It may take more while that brings the
-// repair nearer: a fetched state needs the entries up to its index, and a damaged one needs them for its comparison.
+// The log leaves as much free as Open wants, so that the ballast outlasts restarts. It may take
+// more while that brings the repair nearer: a fetched state needs the entries up to its index, and
+// a damaged one needs them for its comparison.
 //
-// So the log usually leaves a tenth of the disk and of its inodes, but at most 128 MiB and 32 inodes. For a repair, it
-// leaves a twentieth of the disk, but at most 16 MiB, and half as many inodes.
+// So the log usually leaves a tenth of the disk and of its inodes, but at most 128 MiB and 32
+// inodes. For a repair, it leaves a twentieth of the disk, but at most 16 MiB, and half as many
+// inodes.
 func (r Room) lacks(grade condition.Grade, fetched bool, o offer) disk.Resource {
 	bytes, inodes := r.Ballast, r.Inodes.Ballast
 	if fetched || o.state || grade.MayApply() {
@@ -60,8 +63,9 @@ func (r Room) lacks(grade condition.Grade, fetched bool, o offer) disk.Resource 
 	return ""
 }
 
-// AcceptEntries returns an error that wraps kv.ErrQuota if the member must refuse an append with entries of this size. An
-// append without entries gets the answer that a refused offer would get, so the leader need not repeat that to find out.
+// AcceptEntries returns an error that wraps kv.ErrQuota if the member must refuse an append with
+// entries of this size. An append without entries gets the answer that a refused offer would get,
+// so the leader need not repeat that to find out.
 func (d *Dir) AcceptEntries(bytes int64) error { return d.accept(offer{bytes: bytes}) }
 
 // AcceptState is like AcceptEntries, for a snapshot.
@@ -85,7 +89,8 @@ func (d *Dir) accept(o offer) error {
 	return nil
 }
 
-// refusesFor returns the resource that is lacking for an offer, or "". An empty one stands for the one that was refused.
+// refusesFor returns the resource that is lacking for an offer, or "". An empty one stands for the
+// one that was refused.
 func (d *Dir) refusesFor(o offer) disk.Resource {
 	if refused := d.intake.refused.Load(); o.bytes == 0 && refused != nil {
 		o = *refused
@@ -106,7 +111,8 @@ func (d *Dir) Shortage() Shortage {
 // RefusesEntries returns Shortage.Refuses.
 func (d *Dir) RefusesEntries() bool { return d.Shortage().Refuses }
 
-// MeasureShortage updates Shortage, and logs when the member begins or ends to refuse entries. It must not be called concurrently.
+// MeasureShortage updates Shortage, and logs when the member begins or ends to refuse entries. It
+// must not be called concurrently.
 func (d *Dir) MeasureShortage() {
 	s := d.measureShortage()
 	switch before := d.intake.shortage.Swap(&s); {

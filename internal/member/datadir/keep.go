@@ -10,13 +10,13 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// This file keeps a state that is replaced although it may be needed. It renames the state, because a damaged one
-// cannot be copied. The result is a directory that Recover accepts unless the state's files are damaged. It has no log,
-// so Open does not.
+// This file keeps a state that is replaced although it may be needed. It renames the state, because
+// a damaged one cannot be copied. The result is a directory that Recover accepts unless the state's
+// files are damaged. It has no log, so Open does not.
 //
-// Readers may use the old engine long after its replacement, and a crash may come in between. So the directory
-// is prepared beforehand as keeping-ENGINE-NAME. When the store deletes ENGINE, now or in a later Open, keepingFS
-// moves it there instead, and the directory becomes NAME.
+// Readers may use the old engine long after its replacement, and a crash may come in between. So
+// the directory is prepared beforehand as keeping-ENGINE-NAME. When the store deletes ENGINE, now
+// or in a later Open, keepingFS moves it there instead, and the directory becomes NAME.
 
 // These are names within the state's directory.
 const (
@@ -56,8 +56,9 @@ func (k keepingFS) RemoveAll(path string) error {
 	return k.cfg.finishKeeping(prepared[0], engine)
 }
 
-// prepareKeeping makes keepingFS keep the present engines under a name that begins with prefix. There is more than
-// one only if the state could not be opened. It returns the directories that it has created.
+// prepareKeeping makes keepingFS keep the present engines under a name that begins with prefix.
+// There is more than one only if the state could not be opened. It returns the directories that it
+// has created.
 func (d *Dir) prepareKeeping(prefix string) (prepared []string, err error) {
 	c, fs := d.cfg, d.cfg.FS
 	names, err := fs.List(c.path(stateName))
@@ -109,8 +110,9 @@ func (c *Config) renameUniquely(dir, name string) (string, error) {
 	}
 }
 
-// resumeKeeping finishes or deletes the prepared directories. It runs after the state has been opened, which has
-// moved the engines that were replaced. A placeholder moves none, so it keeps its preparations if they are complete.
+// resumeKeeping finishes or deletes the prepared directories. It runs after the state has been
+// opened, which has moved the engines that were replaced. A placeholder moves none, so it keeps its
+// preparations if they are complete.
 func (d *Dir) resumeKeeping() error {
 	c, fs := d.cfg, d.cfg.FS
 	prepared, err := c.named(keepingPrefix)

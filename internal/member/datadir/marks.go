@@ -2,7 +2,8 @@ package datadir
 
 import "github.com/replkv/replkv/store/disk"
 
-// Mark is an empty file that says what a member still waits for, so that a restart does not end the wait.
+// Mark is an empty file that says what a member still waits for, so that a restart does not end the
+// wait.
 type Mark string
 
 // These are the marks.
@@ -12,7 +13,8 @@ const (
 	differed     Mark = "has-differed"  // see Dir.HasDiffered
 )
 
-// Marked reports whether the directory has a mark. Without a cluster it has none, because joining was interrupted.
+// Marked reports whether the directory has a mark. Without a cluster it has none, because joining
+// was interrupted.
 func (d *Dir) Marked(m Mark) bool {
 	_, err := d.cfg.FS.Stat(d.cfg.path(string(m)))
 	return err == nil && d.Identity.Cluster() != [16]byte{}
@@ -26,8 +28,9 @@ func (d *Dir) SetMark(m Mark, set bool) error {
 	return d.cfg.remove(string(m))
 }
 
-// HasDiffered reports whether a member with an archive has been outvoted, has lost a disputed state, or has seen a dispute end,
-// since the last ForgetDifference. The archive's bases may then have a wrong value.
+// HasDiffered reports whether a member with an archive has been outvoted, has lost a disputed
+// state, or has seen a dispute end, since the last ForgetDifference. The archive's bases may then
+// have a wrong value.
 func (d *Dir) HasDiffered() bool { return d.hasDiffered.Load() }
 
 // ForgetDifference ends HasDiffered.

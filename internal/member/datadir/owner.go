@@ -7,17 +7,19 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// Owner is the member that a directory belongs to. It lets a program start that member without the settings
-// that created the directory.
+// Owner is the member that a directory belongs to. It lets a program start that member without the
+// settings that created the directory.
 type Owner struct {
 	ID        string
 	Cluster   [16]byte // zero until the member has joined
 	TokenHash [16]byte
-	// Begun is true once the member has founded or joined its cluster. Config.First no longer matters then.
+	// Begun is true once the member has founded or joined its cluster. Config.First no longer
+	// matters then.
 	Begun bool
 }
 
-// ReadOwner reads the identity in dir, without locking it. If there is none, the error wraps fs.ErrNotExist.
+// ReadOwner reads the identity in dir, without locking it. If there is none, the error wraps
+// fs.ErrNotExist.
 func ReadOwner(fs disk.FS, dir string) (Owner, error) {
 	name := fs.PathJoin(dir, identityName)
 	b, err := disk.ReadFile(fs, name, maxIdentityBytes)
@@ -31,8 +33,8 @@ func ReadOwner(fs disk.FS, dir string) (Owner, error) {
 	return Owner{ID: d.id, Cluster: d.cluster, TokenHash: d.token, Begun: d.begun}, nil
 }
 
-// IsMemberFile reports whether a file of this name shows that a member has used a directory, or that a
-// restore into it has begun.
+// IsMemberFile reports whether a file of this name shows that a member has used a directory, or
+// that a restore into it has begun.
 func IsMemberFile(name string) bool {
 	return name == identityName || name == stateName || name == floorName || name == foundingName
 }

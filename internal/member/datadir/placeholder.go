@@ -9,11 +9,12 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// A member whose state cannot be opened starts on a placeholder, so that it can vote and append until a peer
-// has sent it a state. The placeholder is built from a summary of the state: its position, configuration and members.
+// A member whose state cannot be opened starts on a placeholder, so that it can vote and append
+// until a peer has sent it a state. The placeholder is built from a summary of the state: its
+// position, configuration and members.
 //
-// Invariant: the summary is written before the log is truncated, so the log continues from it. If that has
-// failed, or a release of format 1 has truncated the log, there is no placeholder.
+// Invariant: the summary is written before the log is truncated, so the log continues from it. If
+// that has failed, or a release of format 1 has truncated the log, there is no placeholder.
 
 const maxSummaryBytes = 16 << 20
 
@@ -55,8 +56,8 @@ func (d *Dir) RecordSummary() {
 	}
 }
 
-// placeholder returns a placeholder for a state that is unusable because of damage. It returns damage itself if no
-// peer can repair it.
+// placeholder returns a placeholder for a state that is unusable because of damage. It returns
+// damage itself if no peer can repair it.
 func (d *Dir) placeholder(damage error) (*store.Store, error) {
 	c := d.cfg
 	summary, err := disk.ReadFile(c.FS, c.path(summaryName), maxSummaryBytes)
@@ -71,8 +72,8 @@ func (d *Dir) placeholder(damage error) (*store.Store, error) {
 	return s, nil
 }
 
-// checkGap switches to a placeholder if the state ends before the log begins. Pebble takes damage at the end of its
-// manifest for a torn write, and opens an older state.
+// checkGap switches to a placeholder if the state ends before the log begins. Pebble takes damage
+// at the end of its manifest for a torn write, and opens an older state.
 func (d *Dir) checkGap() error {
 	held, err := readContents(d.Log, d.State.State().Index, d.floor, d.floorFound)
 	if err != nil || !held.hasGap() {

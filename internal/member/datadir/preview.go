@@ -13,8 +13,9 @@ import (
 // previewBytes limits the state and the entries that Inspect copies into memory.
 const previewBytes = 256 << 20
 
-// preview returns the revision that Recover would reach. Only applying the log tells which of its writes succeed, and the
-// directory must not change, so preview applies it to a copy in memory. It fails if the state is larger than limit.
+// preview returns the revision that Recover would reach. Only applying the log tells which of its
+// writes succeed, and the directory must not change, so preview applies it to a copy in memory. It
+// fails if the state is larger than limit.
 func (d *stopped) preview(limit int64) (kv.Revision, error) {
 	r := d.state.Reader(d.id.cluster)
 	defer r.Close()

@@ -11,11 +11,11 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// provenance is what has happened to the state since a comparison of all voters last passed, and the cluster's latest
-// dispute. Its slices are never modified.
+// provenance is what has happened to the state since a comparison of all voters last passed, and
+// the cluster's latest dispute. Its slices are never modified.
 //
-// It is a local file, because the state is what gets copied. The sender of a state first names its own sources, because it
-// may be gone before it is asked.
+// It is a local file, because the state is what gets copied. The sender of a state first names its
+// own sources, because it may be gone before it is asked.
 type provenance struct {
 	Sources  []string `json:"sources,omitempty"`  // see condition.Condition
 	Disputed bool     `json:"disputed,omitempty"` // members have differed without a majority
@@ -24,8 +24,9 @@ type provenance struct {
 
 	Dispute condition.Dispute `json:"dispute,omitzero"`
 
-	// copyOf is the member whose state is certain to have replaced this one's since the start, or "". Sources may name
-	// more: it is recorded before a replacement that may fail, and guessed if the file cannot be read.
+	// copyOf is the member whose state is certain to have replaced this one's since the start, or
+	// "". Sources may name more: it is recorded before a replacement that may fail, and guessed if
+	// the file cannot be read.
 	copyOf string
 }
 
@@ -60,7 +61,8 @@ func (d *Dir) memberIDs() (ids []string) {
 	return ids
 }
 
-// changeProvenance changes the provenance, and then its file. After an error, the change lasts until the member stops.
+// changeProvenance changes the provenance, and then its file. After an error, the change lasts
+// until the member stops.
 func (d *Dir) changeProvenance(change func(*provenance)) error {
 	d.recording.Lock()
 	defer d.recording.Unlock()
@@ -80,10 +82,12 @@ func (d *Dir) changeProvenance(change func(*provenance)) error {
 	return err
 }
 
-// Sources returns the members whose state this one's is an uncompared copy of. The caller must not change them.
+// Sources returns the members whose state this one's is an uncompared copy of. The caller must not
+// change them.
 func (d *Dir) Sources() []string { return d.provenance.Load().Sources }
 
-// Copied returns since when the state has been an uncompared copy. It is zero if it is none, or if that is not known.
+// Copied returns since when the state has been an uncompared copy. It is zero if it is none, or if
+// that is not known.
 func (d *Dir) Copied() time.Time {
 	if ms := d.provenance.Load().Copied; ms != 0 {
 		return time.UnixMilli(ms)
@@ -100,8 +104,8 @@ func (d *Dir) NeedsComparison() bool {
 	return len(p.Sources) > 0 || p.Disputed
 }
 
-// HearSources records the sources of a member if it is a source of this one. That member may leave before the
-// next comparison.
+// HearSources records the sources of a member if it is a source of this one. That member may leave
+// before the next comparison.
 func (d *Dir) HearSources(id string, sources []string) error {
 	if len(sources) == 0 || !slices.Contains(d.Sources(), id) {
 		return nil
@@ -119,11 +123,12 @@ type announced struct {
 	sources []string
 }
 
-// Expect notes the sources of a member that is about to send its state. Replace adds them to this member's.
+// Expect notes the sources of a member that is about to send its state. Replace adds them to this
+// member's.
 func (d *Dir) Expect(from string, sources []string) { d.expected.Store(&announced{from, sources}) }
 
-// HearDispute records that members differ without a majority. Any of the states in this directory may be the
-// right one, so none is deleted without an operator.
+// HearDispute records that members differ without a majority. Any of the states in this directory
+// may be the right one, so none is deleted without an operator.
 func (d *Dir) HearDispute() error {
 	return errors.Join(d.changeProvenance(func(p *provenance) { p.Disputed = true }), d.renameDamagedStates(keptPrefix))
 }
@@ -147,9 +152,9 @@ func (d *Dir) MergeDispute(heard condition.Dispute) error {
 	return errors.Join(err, d.renameDamagedStates(keptPrefix))
 }
 
-// Compared records that a comparison of all voters has passed. That has no effect while a dispute is open. It must not
-// overlap with Replace, and the comparison must have begun after the last one. Call DropDamagedStates afterwards, which
-// takes longer.
+// Compared records that a comparison of all voters has passed. That has no effect while a dispute
+// is open. It must not overlap with Replace, and the comparison must have begun after the last one.
+// Call DropDamagedStates afterwards, which takes longer.
 func (d *Dir) Compared() error {
 	if d.Dispute().IsOpen() {
 		return nil

@@ -19,15 +19,16 @@ const readerMemTableBytes = 2 << 20
 
 // Reader is the directory of a stopped single store. It is opened on a shadow, so no file changes.
 //
-// The log and Pebble's new tables take memory, but the existing tables do not. The state neither sorts, collects nor
-// compacts, because that would copy its files into memory. A Reader never creates the lock file, which might then belong to
-// root.
+// The log and Pebble's new tables take memory, but the existing tables do not. The state neither
+// sorts, collects nor compacts, because that would copy its files into memory. A Reader never
+// creates the lock file, which might then belong to root.
 type Reader struct {
 	State   *store.Store // with the whole log applied, as the next start will apply it
 	stopped *stopped
 }
 
-// OpenReader returns kv.ErrDirLocked if the store runs, and ErrNotSingle if it may have other members.
+// OpenReader returns kv.ErrDirLocked if the store runs, and ErrNotSingle if it may have other
+// members.
 func OpenReader(fs disk.FS, dir string, lockTimeout time.Duration, cacheBytes int64) (*Reader, error) {
 	d, err := openSingle(fs, dir, lockTimeout)
 	if err != nil {
@@ -92,7 +93,8 @@ func (r *Reader) Backup(ctx context.Context, w io.Writer) (store.StreamInfo, err
 // Close unlocks the directory.
 func (r *Reader) Close() error { return errors.Join(r.State.Close(), r.stopped.Close()) }
 
-// CheckSingle returns the errors of OpenReader that say whether dir is a single store that is not running.
+// CheckSingle returns the errors of OpenReader that say whether dir is a single store that is not
+// running.
 func CheckSingle(dir string) error {
 	r, err := openSingle(disk.Default, dir, 0)
 	if err != nil {

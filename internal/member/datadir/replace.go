@@ -19,8 +19,8 @@ import (
 // freshCacheBytes is the cache of a state that is being prepared beside the live one.
 const freshCacheBytes = 32 << 20
 
-// Receive opens the state in a peer's stream beside the live one. The caller must then call Replace or
-// Discard. There can be only one such state at a time.
+// Receive opens the state in a peer's stream beside the live one. The caller must then call Replace
+// or Discard. There can be only one such state at a time.
 func (d *Dir) Receive(r io.Reader) (*store.Store, error) {
 	c := d.cfg
 	if err := c.FS.RemoveAll(c.path(freshName)); err != nil {
@@ -47,21 +47,22 @@ func (c *Config) freshOptions() store.Options {
 		MemTableBytes: min(c.State.MemTableBytes, freshCacheBytes/4), SmallPieces: c.State.SmallPieces})
 }
 
-// Discard closes the result of Receive or Prepare and deletes what is left of it. It may follow Replace.
+// Discard closes the result of Receive or Prepare and deletes what is left of it. It may follow
+// Replace.
 func (d *Dir) Discard(fresh *store.Store) error {
 	d.intake.fetched.Store(false)
 	return errors.Join(fresh.Close(), d.cfg.FS.RemoveAll(d.cfg.path(freshName)))
 }
 
-// Replay applies the entries up to last, which must be committed, to the result of Receive. Like all reads of
-// the log, it ends the goroutine if the log has failed.
+// Replay applies the entries up to last, which must be committed, to the result of Receive. Like
+// all reads of the log, it ends the goroutine if the log has failed.
 func (d *Dir) Replay(ctx context.Context, fresh *store.Store, last uint64) error {
 	return replay(ctx, d.Log, fresh, last)
 }
 
-// Replace calls swap, which must replace the state with a copy of that of the member source, or of an unknown one if
-// source is "". config is the copy's raft configuration, because the old state's may be outdated. Replace keeps the
-// old state if that may be needed. Calls must not overlap.
+// Replace calls swap, which must replace the state with a copy of that of the member source, or of
+// an unknown one if source is "". config is the copy's raft configuration, because the old state's
+// may be outdated. Replace keeps the old state if that may be needed. Calls must not overlap.
 func (d *Dir) Replace(source string, config []byte, swap func() error) (err error) {
 	c := d.cfg
 	grade, _ := d.Grade()

@@ -21,7 +21,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// keptInTheEnd returns the kept states once the replaced engines have ended, which may be after Close.
+// keptInTheEnd returns the kept states once the replaced engines have ended, which may be after
+// Close.
 func keptInTheEnd(d *Dir) ([]string, error) {
 	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		if prepared, err := d.cfg.named(keepingPrefix); err != nil {
@@ -55,8 +56,8 @@ func replaceWith(t *testing.T, d *Dir, c *store.Checkpoint, source string, voter
 	must(t, d.Discard(fresh))
 }
 
-// TestDisputedStateIsKeptOnce checks that a disputed state is kept although its sources name a member that it was
-// never copied from, and that the copy which replaces it is not kept as well.
+// TestDisputedStateIsKeptOnce checks that a disputed state is kept although its sources name a
+// member that it was never copied from, and that the copy which replaces it is not kept as well.
 func TestDisputedStateIsKeptOnce(t *testing.T) {
 	// Each function returns the disk to start from, or nil if the member keeps running.
 	for name, before := range map[string]func(*testing.T, *Dir, *disk.Mem) disk.FS{
@@ -115,7 +116,8 @@ func TestKeepingCountsTheCopysVoters(t *testing.T) {
 	}
 }
 
-// TestUnknownSourceMayBeANewMember has a copy come from a cluster with a member that the old state does not know.
+// TestUnknownSourceMayBeANewMember has a copy come from a cluster with a member that the old state
+// does not know.
 func TestUnknownSourceMayBeANewMember(t *testing.T) {
 	d, err := Open(config(disk.NewMem()))
 	must(t, err)
@@ -129,7 +131,8 @@ func TestUnknownSourceMayBeANewMember(t *testing.T) {
 	must(t, d.Close())
 }
 
-// TestCopyOfACopyKnowsItsOrigin checks that the receiver need not ask the sender, which may be gone by then.
+// TestCopyOfACopyKnowsItsOrigin checks that the receiver need not ask the sender, which may be gone
+// by then.
 func TestCopyOfACopyKnowsItsOrigin(t *testing.T) {
 	d, err := Open(config(disk.NewMem()))
 	must(t, err)

@@ -12,8 +12,8 @@ import (
 // replayBytes is how much of the log is applied at a time.
 const replayBytes = 4 << 20
 
-// FoundingEntry is the type of an entry that stands for store.Store.Found. Its data is the first configuration. Only
-// archives have such entries, and the number is part of their format.
+// FoundingEntry is the type of an entry that stands for store.Store.Found. Its data is the first
+// configuration. Only archives have such entries, and the number is part of their format.
 const FoundingEntry raft.LogType = 240
 
 // Replay applies log entries to a state that belongs to no running member.

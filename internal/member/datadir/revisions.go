@@ -12,21 +12,25 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// This file chooses the first revision of a restored cluster. The same data may have been restored before, and clients
-// may remember revisions of that cluster. So the choice rises with the time, faster than any cluster writes.
+// This file chooses the first revision of a restored cluster. The same data may have been restored
+// before, and clients may remember revisions of that cluster. So the choice rises with the time,
+// faster than any cluster writes.
 //
-// The leader chooses, because the members may have been restored at different times. Only local reads are served before its
-// first command. They see the revision of the founding, which that command compacts.
+// The leader chooses, because the members may have been restored at different times. Only local
+// reads are served before its first command. They see the revision of the founding, which that
+// command compacts.
 
 const (
-	// revisionsPerMilli is three times the best measured rate of writes. JSON numbers are exact only up to 2^53, which
-	// leaves room for 1,000 restores in a row of data that is a year old each time.
+	// revisionsPerMilli is three times the best measured rate of writes. JSON numbers are exact
+	// only up to 2^53, which leaves room for 1,000 restores in a row of data that is a year old
+	// each time.
 	revisionsPerMilli = 250
 	// clockSkew is how far the clock of a restored cluster may be behind that of the old one.
 	clockSkew = 24 * time.Hour
 	// longestAge keeps one absurd clock from using up the revisions.
 	longestAge = 25 * 365 * 24 * time.Hour
-	// undated stands for the time of data that has none, such as an import. It precedes every release with format 4.
+	// undated stands for the time of data that has none, such as an import. It precedes every
+	// release with format 4.
 	undated = 1_767_225_600_000 // 2026-01-01
 )
 
@@ -52,10 +56,12 @@ func ReachOf(st store.State) Reach {
 	return Reach{st.Revision, int64(min(cmp.Or(hidden.Of(&st).Proposed, st.TimeMillis, undated), 1<<62))}
 }
 
-// FirstRevision returns the revision at which a founded state goes on, if its first command is proposed now.
+// FirstRevision returns the revision at which a founded state goes on, if its first command is
+// proposed now.
 func (d *Dir) FirstRevision(founded store.State, now time.Time) kv.Revision {
 	first := ReachOf(founded).At(now).Revision
-	// A newer backup is younger, so all backups of a cluster also count from its beginning, unless that has an absurd time.
+	// A newer backup is younger, so all backups of a cluster also count from its beginning, unless
+	// that has an absurd time.
 	c := hidden.Of(&founded)
 	if began := (Reach{kv.Revision(min(c.FirstRevision, command.MaxFirstRevision)), int64(min(c.FirstProposed, 1<<62))}); now.UnixMilli()-began.Millis < longestAge.Milliseconds() {
 		first = max(first, began.Founded().At(now).Revision)

@@ -10,7 +10,8 @@ import (
 	"github.com/replkv/replkv/store"
 )
 
-// This file lets a running member with an empty directory found a cluster with a state from an archive.
+// This file lets a running member with an empty directory found a cluster with a state from an
+// archive.
 
 // Prepare is like Receive, but build creates the state.
 func (d *Dir) Prepare(build Build) (*store.Store, error) {
@@ -32,8 +33,9 @@ func (d *Dir) Prepare(build Build) (*store.Store, error) {
 	return nil, errors.Join(err, c.FS.RemoveAll(c.path(freshName)))
 }
 
-// FoundRestored makes self the only member of a new cluster with the result of Prepare. install must have raft replace the
-// empty state with that. If FoundRestored fails or is interrupted, the next Open begins with an empty directory.
+// FoundRestored makes self the only member of a new cluster with the result of Prepare. install
+// must have raft replace the empty state with that. If FoundRestored fails or is interrupted, the
+// next Open begins with an empty directory.
 func (d *Dir) FoundRestored(self kv.Member, fresh *store.Store, install func(*store.Store) error) error {
 	first := firstConfiguration([]kv.Member{self})
 	if err := fresh.Found(raft.EncodeConfiguration(first), refs(first)); err != nil {

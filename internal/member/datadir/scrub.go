@@ -30,7 +30,8 @@ func (d *Dir) RecordPassed(at time.Time) error {
 	return disk.WriteFile(d.cfg.FS, d.cfg.path(scrubName), []byte(at.UTC().Format(time.RFC3339)))
 }
 
-// RecordDamage records that damage was found, so that the next start scrubs at once. The file is then empty, so this needs no free space.
+// RecordDamage records that damage was found, so that the next start scrubs at once. The file is
+// then empty, so this needs no free space.
 func (d *Dir) RecordDamage() error {
 	d.recording.Lock()
 	defer d.recording.Unlock()
@@ -40,9 +41,9 @@ func (d *Dir) RecordDamage() error {
 // Damage returns the damage that is known in the state or the log, or nil.
 func (d *Dir) Damage() error { return cmp.Or(d.State.Damage(), d.LogDamage()) }
 
-// Scrub verifies the files of the log and the state, and returns kv.ErrCorrupt if one is damaged. It writes
-// the identity and the summary again instead, because their content is in memory. It calls progress with byte
-// counts, and ends if progress returns an error.
+// Scrub verifies the files of the log and the state, and returns kv.ErrCorrupt if one is damaged.
+// It writes the identity and the summary again instead, because their content is in memory. It
+// calls progress with byte counts, and ends if progress returns an error.
 func (d *Dir) Scrub(progress func(done, total int64) error) error {
 	err := d.scrub(progress)
 	if err == nil || errors.Is(err, kv.ErrCorrupt) {

@@ -12,8 +12,8 @@ import (
 
 // This file lets Inspect and Recover read a log that is damaged, or that Open has set aside.
 
-// openLog opens the stopped member's log, or what is intact of it. Damage counts only if it may hide entries that the
-// state lacks.
+// openLog opens the stopped member's log, or what is intact of it. Damage counts only if it may
+// hide entries that the state lacks.
 func (d *stopped) openLog() error {
 	applied := d.state.State.Index
 	l, err := d.cfg.openLogReader(d.cfg.Dir, d.floor.Term)
@@ -116,8 +116,9 @@ func (c *Config) openSetAside(path string, index uint64) logReader {
 	return nil
 }
 
-// continuation returns the index up to which l has intact entries that are proven to follow end. The proof is an entry
-// with the term of end, at its index or the next one. Otherwise, a later leader may have replaced the entries of l.
+// continuation returns the index up to which l has intact entries that are proven to follow end.
+// The proof is an entry with the term of end, at its index or the next one. Otherwise, a later
+// leader may have replaced the entries of l.
 func continuation(l logReader, end *raft.Log) (last uint64) {
 	var entry raft.Log
 	err := l.GetLog(end.Index, &entry)
@@ -133,7 +134,8 @@ func continuation(l logReader, end *raft.Log) (last uint64) {
 	return last
 }
 
-// setAside describes the logs that were set aside, for a directory whose usable entries end at last.
+// setAside describes the logs that were set aside, for a directory whose usable entries end at
+// last.
 func (d *stopped) setAside(last uint64) string {
 	return fmt.Sprintf("its log was damaged and set aside: the entries up to index %d are usable, but newer ones may exist in %s", last, strings.Join(d.aside, ", "))
 }

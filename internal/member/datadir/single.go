@@ -17,13 +17,15 @@ import (
 // ErrNotSingle means that a directory may have other members.
 var ErrNotSingle = errors.New("belongs to a cluster")
 
-// roster is the newest configuration in a directory. raft acts on it whether or not it is committed.
+// roster is the newest configuration in a directory. raft acts on it whether or not it is
+// committed.
 type roster struct {
 	members []kv.Member
 	index   uint64
 }
 
-// readRoster takes the state's configuration and its index, and searches the entries after applied for a later one.
+// readRoster takes the state's configuration and its index, and searches the entries after applied
+// for a later one.
 func readRoster(config []byte, index uint64, log logReader, applied, last uint64) (roster, error) {
 	for i := last; i > applied; i-- {
 		var l raft.Log
@@ -42,8 +44,9 @@ func readRoster(config []byte, index uint64, log logReader, applied, last uint64
 	return roster{Members(c), index}, err
 }
 
-// single reports whether the directory certainly has no other members. The roster alone does not show that. A member that
-// has joined, or has lost entries, may have only the early part of the log, in which its ID was the only one.
+// single reports whether the directory certainly has no other members. The roster alone does not
+// show that. A member that has joined, or has lost entries, may have only the early part of the
+// log, in which its ID was the only one.
 func (d *record) single(r roster) bool {
 	return len(r.members) == 1 && r.members[0].ID == d.id && r.index >= d.since && d.settled && !d.lost
 }
@@ -81,7 +84,8 @@ func (c *Config) checkSingle(id record, r roster) error {
 		"If the other members are gone for good, make a single store of it: replkv recover --dir NEW %[2]s", kv.ErrInvalidConfig, c.Dir, ErrNotSingle, id.id, settings)
 }
 
-// errOtherID returns the error for a directory of the member owner. The log records that ID, so it cannot change.
+// errOtherID returns the error for a directory of the member owner. The log records that ID, so it
+// cannot change.
 func (c *Config) errOtherID(owner string) error {
 	remedy := fmt.Sprintf("set ID %q (--id %[1]s)", owner)
 	list := slices.Clone(c.First)
@@ -98,7 +102,8 @@ func (c *Config) errOtherID(owner string) error {
 		kv.ErrInvalidConfig, c.Dir, owner, c.ID, remedy)
 }
 
-// PortAdvice names all settings that give a single store a port. The default of addr is that of the command.
+// PortAdvice names all settings that give a single store a port. The default of addr is that of the
+// command.
 func PortAdvice(id, addr string) string {
 	return fmt.Sprintf(`to give a single store a port, set only Dir, Peers %q, and a Secret from "replkv secret"`, id+"="+cmp.Or(addr, "127.0.0.1:50051"))
 }

@@ -12,20 +12,21 @@ import (
 // Foundable returns the ID that the cluster gets if the members in Config.First found it.
 func (i *Identity) Foundable() [16]byte { return foundersID(i.cfg) }
 
-// Found makes a directory that has waited (Config.Wait) a founder. raft is running by then, so bootstrap
-// must have it write the first log entry. If Found is interrupted after it has recorded the cluster's ID,
-// the next Open completes it.
+// Found makes a directory that has waited (Config.Wait) a founder. raft is running by then, so
+// bootstrap must have it write the first log entry. If Found is interrupted after it has recorded
+// the cluster's ID, the next Open completes it.
 //
-// The first entry and the cluster's ID are the same as with InitialCluster. So a member that has only that entry counts as
-// empty, and the usual rules decide when it may vote.
+// The first entry and the cluster's ID are the same as with InitialCluster. So a member that has
+// only that entry counts as empty, and the usual rules decide when it may vote.
 func (d *Dir) Found(bootstrap func(raft.Configuration) error) error {
 	return d.foundAs(foundersID(d.cfg), firstConfiguration(d.cfg.First), false, bootstrap)
 }
 
-// FoundPromised is like Found, for the founding that the member has promised itself to. The next Open could not work out
-// its voters, so they are stored first.
+// FoundPromised is like Found, for the founding that the member has promised itself to. The next
+// Open could not work out its voters, so they are stored first.
 //
-// The member may vote at once. The founding is named after its directory, so no other directory can have voted in its place.
+// The member may vote at once. The founding is named after its directory, so no other directory can
+// have voted in its place.
 func (d *Dir) FoundPromised(voters []kv.Member, bootstrap func(raft.Configuration) error) error {
 	c := d.cfg
 	first := firstConfiguration(voters)
@@ -74,14 +75,15 @@ func (d *Dir) founders() (raft.Configuration, error) {
 	return DecodeConfiguration(b)
 }
 
-// Abandon makes the next Open begin with an empty directory. The member must stop, and must have nothing but the first
-// log entry.
+// Abandon makes the next Open begin with an empty directory. The member must stop, and must have
+// nothing but the first log entry.
 func (d *Dir) Abandon() error {
 	_, err := d.Identity.Refuse(abandoned)
 	return err
 }
 
-// clearAbandoned deletes the files of an abandoned founding. The identity goes last, so that Open continues after a crash.
+// clearAbandoned deletes the files of an abandoned founding. The identity goes last, so that Open
+// continues after a crash.
 func (c *Config) clearAbandoned() error {
 	c.Logger.Warn("starting empty, because the founding of this directory was abandoned", "dir", c.Dir)
 	var err error
@@ -94,8 +96,8 @@ func (c *Config) clearAbandoned() error {
 	return c.remove(identityName)
 }
 
-// intend writes the cluster's ID to the file, but not to memory. The running member must not act as a
-// founder before the first entry is durable.
+// intend writes the cluster's ID to the file, but not to memory. The running member must not act as
+// a founder before the first entry is durable.
 func (i *Identity) intend(cluster [16]byte) error {
 	i.saving.Lock()
 	defer i.saving.Unlock()

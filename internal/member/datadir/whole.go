@@ -12,7 +12,8 @@ import (
 	"github.com/replkv/replkv/store/raftlog"
 )
 
-// This file judges whether a directory is whole. Open, Inspect, Recover and OpenReader all use it, so that they agree.
+// This file judges whether a directory is whole. Open, Inspect, Recover and OpenReader all use it,
+// so that they agree.
 
 // ErrNoIdentity means that a directory has a member's other files, but not its identity.
 var ErrNoIdentity = errors.New("the file " + identityName + " is missing; put it back, or restore a backup")
@@ -23,7 +24,8 @@ func lacksIdentity(names []string) bool {
 	return has(stateName) && (has(logName) || has(floorName)) && !has(foundingName)
 }
 
-// explainNoIdentity adds ErrNoIdentity to the error of a directory whose identity cannot be read, if that applies.
+// explainNoIdentity adds ErrNoIdentity to the error of a directory whose identity cannot be read,
+// if that applies.
 func (c *Config) explainNoIdentity(dir string, err error) error {
 	if names, _ := c.FS.List(dir); errors.Is(err, iofs.ErrNotExist) && lacksIdentity(names) {
 		return fmt.Errorf("%w (%w)", ErrNoIdentity, iofs.ErrNotExist)
@@ -31,14 +33,16 @@ func (c *Config) explainNoIdentity(dir string, err error) error {
 	return err
 }
 
-// contents describes the state and the log of a directory, and what they must hold according to the floor file.
+// contents describes the state and the log of a directory, and what they must hold according to the
+// floor file.
 type contents struct {
 	raftlog.Held
 	floor      raftlog.FloorState
 	floorFound bool
 }
 
-// readContents takes the index of the state. A log that only has entries is assumed to have the floor's term and vote.
+// readContents takes the index of the state. A log that only has entries is assumed to have the
+// floor's term and vote.
 func readContents(l logReader, applied uint64, floor raftlog.FloorState, floorFound bool) (c contents, err error) {
 	c = contents{raftlog.Held{Applied: applied, Term: floor.Term, VoteTerm: floor.VoteTerm, Candidate: floor.Candidate}, floor, floorFound}
 	if c.First, err = l.FirstIndex(); err != nil {
@@ -76,7 +80,8 @@ func (c *contents) lacksState() bool {
 // hasGap reports whether the log begins after the end of the state.
 func (c *contents) hasGap() bool { return c.First > c.Applied+1 }
 
-// lacksOnlyFloor reports whether a directory that has been used has nothing to check its contents with.
+// lacksOnlyFloor reports whether a directory that has been used has nothing to check its contents
+// with.
 func (c *contents) lacksOnlyFloor() bool {
 	return !c.floorFound && (c.Last > 1 || c.Applied > 1) && !c.lacksLog() && !c.hasGap()
 }

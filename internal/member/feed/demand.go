@@ -16,8 +16,9 @@ type Demand struct {
 	at   time.Time  // when a call was last noticed
 }
 
-// quietTime is how long a member must have had no call to be idle. Only a call that ends such a pause meets background
-// work at full speed. From 50 calls per second on, those are fewer than 1%, even if calls arrive at random.
+// quietTime is how long a member must have had no call to be idle. Only a call that ends such a
+// pause meets background work at full speed. From 50 calls per second on, those are fewer than 1%,
+// even if calls arrive at random.
 const quietTime = 100 * time.Millisecond
 
 // Idle reports whether there has been no call for quietTime. It dates a call by when it notices it.

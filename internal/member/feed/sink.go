@@ -7,7 +7,8 @@ import (
 	"github.com/replkv/replkv/store"
 )
 
-// A Sink is the follower's end of a feed. It verifies the stream on its own goroutine, which Close and Cancel wait for.
+// A Sink is the follower's end of a feed. It verifies the stream on its own goroutine, which Close
+// and Cancel wait for.
 type Sink struct {
 	pipe  *io.PipeWriter
 	bytes int64
@@ -36,7 +37,8 @@ func (k *Sink) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Close ends the stream. It returns the state, which the caller must install or discard, and the size of the stream.
+// Close ends the stream. It returns the state, which the caller must install or discard, and the
+// size of the stream.
 func (k *Sink) Close() (*store.Incoming, int64, error) {
 	k.pipe.Close()
 	<-k.done

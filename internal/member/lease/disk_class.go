@@ -11,11 +11,14 @@ import (
 // never is above every deadline.
 const never = 1 << 62
 
-// class is what the expirer knows of one class of the index. Its times are running times in milliseconds.
+// class is what the expirer knows of one class of the index. Its times are running times in
+// milliseconds.
 type class struct {
-	// head is a position before which the class has no row. A read from there steps over each deleted row about once.
+	// head is a position before which the class has no row. A read from there steps over each
+	// deleted row about once.
 	head leasetable.Deadline
-	// inserted is the first position that apply has written since the latest round began. That round may not have seen it.
+	// inserted is the first position that apply has written since the latest round began. That
+	// round may not have seen it.
 	inserted leasetable.Deadline
 
 	notBefore uint64 // no round begins before then
@@ -27,14 +30,17 @@ type class struct {
 	stalls []stall     // the longest first
 }
 
-// stall is the time that an entry took from its proposal until it was applied. A deadline counts from the proposal, so a slow
-// disk could use up a TTL before its caller has an answer. The class therefore ends its leases that much later for a while.
+// stall is the time that an entry took from its proposal until it was applied. A deadline counts
+// from the proposal, so a slow disk could use up a TTL before its caller has an answer. The class
+// therefore ends its leases that much later for a while.
 type stall struct{ length, until uint64 }
 
-// stallShare says which part of a TTL may be lost to a stall. Otherwise one stall would delay leases of a month for a month.
+// stallShare says which part of a TTL may be lost to a stall. Otherwise one stall would delay
+// leases of a month for a month.
 const stallShare = 100
 
-// longestGrace limits the length of a stall. It delays the whole class, and a delay of a minute degrades the verdict.
+// longestGrace limits the length of a stall. It delays the whole class, and a delay of a minute
+// degrades the verdict.
 const longestGrace = 30_000
 
 // These constants size the rounds of a class that is behind; see limit.
@@ -93,12 +99,14 @@ func (c *class) dueAt(now uint64) uint64 {
 	return max(c.notBefore, c.head.At, min(c.head.At+s.length, s.until))
 }
 
-// limit returns how much work the next round may have. All calls wait for a round, so it stays small,
-// and the Pacer slows the writers. But that fails if calls arrive independently of each other, or come
-// from members of v0.6.0. The excess then passes what a Pacer allows, and the rounds grow with it.
+// limit returns how much work the next round may have. All calls wait for a round, so it stays
+// small, and the Pacer slows the writers. But that fails if calls arrive independently of each
+// other, or come from members of v0.6.0. The excess then passes what a Pacer allows, and the rounds
+// grow with it.
 //
 // Rounds beyond longWork slow every writer, because apply runs one entry at a time. They come only
-// once the delay exceeds a TTL. Until then, the backlog has only keys from before the class fell behind.
+// once the delay exceeds a TTL. Until then, the backlog has only keys from before the class fell
+// behind.
 func (c *class) limit(delay uint64) uint64 {
 	if !c.behind {
 		return maxWork
@@ -120,8 +128,8 @@ func (c *class) startRound(t *diskTerm, until uint64) *diskRound {
 	return r
 }
 
-// read notes what a round has found. The head stays at its first lease until the next round finds that gone, so no
-// result of apply, and no lost entry, can make the expirer skip a lease.
+// read notes what a round has found. The head stays at its first lease until the next round finds
+// that gone, so no result of apply, and no lost entry, can make the expirer skip a lease.
 func (c *class) read(r *diskRound) {
 	c.head = r.head
 	c.insert(c.inserted)

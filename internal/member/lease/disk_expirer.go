@@ -12,8 +12,9 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// expirer proposes the end of the leases on disk while this member leads. It serves the classes of the index in turn. Apply checks
-// each deadline again, so nothing that the expirer remembers can end a lease early.
+// expirer proposes the end of the leases on disk while this member leads. It serves the classes of
+// the index in turn. Apply checks each deadline again, so nothing that the expirer remembers can
+// end a lease early.
 type expirer struct {
 	disk    expiring
 	hurries bool          // see Lessor
@@ -66,7 +67,8 @@ func (x *expirer) begin(term, running uint64) {
 	x.rewindLocked()
 }
 
-// rewind makes the expirer read each class from its start. That is needed after the state has been replaced.
+// rewind makes the expirer read each class from its start. That is needed after the state has been
+// replaced.
 func (x *expirer) rewind() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -259,7 +261,8 @@ func (x *expirer) next() (_ *diskRound, idle time.Duration) {
 	return nil, min(between(now, first), tick-between(t.stamped, now))
 }
 
-// endOverdue ends awaitOverdue if no lease is left that was due when the term began, except for lack of room.
+// endOverdue ends awaitOverdue if no lease is left that was due when the term began, except for
+// lack of room.
 func (t *diskTerm) endOverdue() {
 	if !t.hurries {
 		return

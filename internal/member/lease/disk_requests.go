@@ -80,7 +80,8 @@ func (l *Leases) askDisk(ctx context.Context, term uint64, ids []kv.LeaseID, sta
 	return err
 }
 
-// findOnDisk leaves out the leases that WallClockTTL has ended before this term. They only await their deletion.
+// findOnDisk leaves out the leases that WallClockTTL has ended before this term. They only await
+// their deletion.
 func (l *Leases) findOnDisk(ctx context.Context, term uint64, ids []kv.LeaseID) ([]leasetable.Lease, error) {
 	t, err := l.expirer.in(term)
 	if err != nil {
@@ -116,7 +117,8 @@ func (r *recentIDs) slot(id kv.LeaseID) *atomic.Int64 { return &r[uint64(id)%uin
 func (r *recentIDs) add(id kv.LeaseID)                { r.slot(id).Store(int64(id)) }
 func (r *recentIDs) has(id kv.LeaseID) bool           { return r.slot(id).Load() == int64(id) }
 
-// extendUnread leaves it to apply to find the leases, which saves a read of each. Apply cannot tell that one has ended during the downtime.
+// extendUnread leaves it to apply to find the leases, which saves a read of each. Apply cannot tell
+// that one has ended during the downtime.
 func (l *Leases) extendUnread(ctx context.Context, term uint64, ids []kv.LeaseID) (map[kv.LeaseID]State, error) {
 	besideLocks := slices.ContainsFunc(ids, l.endedGrants.has) // their keep-alives share its lane, and must not wait for a commit
 	if besideLocks || !l.cfg.Room.MayKeepAlive() || (l.cfg.WallClock && l.expirer.mayHaveOverdue(term)) {
@@ -125,7 +127,8 @@ func (l *Leases) extendUnread(ctx context.Context, term uint64, ids []kv.LeaseID
 	return l.extend(ctx, ids)
 }
 
-// extendFound logs nothing about leases that have ended. The others remain pending while the disk has no room.
+// extendFound logs nothing about leases that have ended. The others remain pending while the disk
+// has no room.
 func (l *Leases) extendFound(ctx context.Context, term uint64, ids []kv.LeaseID) (map[kv.LeaseID]State, error) {
 	found, err := l.look(ctx, term, ids)
 	if len(found) == 0 {
@@ -144,10 +147,12 @@ func (l *Leases) extendFound(ctx context.Context, term uint64, ids []kv.LeaseID)
 	return found, nil
 }
 
-// On a full disk, an entry with keep-alives waits this long. Trimming the log and compactions then keep up with what they write.
+// On a full disk, an entry with keep-alives waits this long. Trimming the log and compactions then
+// keep up with what they write.
 const scarcePause, scarcePausePerLease = 10 * time.Millisecond, 100 * time.Microsecond
 
-// extend logs keep-alives in one entry. They need no session, because a repeated one only makes a lease longer.
+// extend logs keep-alives in one entry. They need no session, because a repeated one only makes a
+// lease longer.
 func (l *Leases) extend(ctx context.Context, ids []kv.LeaseID) (map[kv.LeaseID]State, error) {
 	release := l.expirer.blockExpiry()
 	if l.cfg.Room.Scarce() {

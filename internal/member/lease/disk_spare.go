@@ -10,14 +10,15 @@ import (
 // sparePeriod is longer than a member takes to repeat all of its pending keep-alives.
 const sparePeriod = 3 * patience * maxCalls / MaxIDs
 
-// spared has the leases whose keep-alives wait for room on the disk. It forgets each after one or two periods, so it grows
-// only with the callers that wait.
+// spared has the leases whose keep-alives wait for room on the disk. It forgets each after one or
+// two periods, so it grows only with the callers that wait.
 type spared struct {
 	current, previous map[kv.LeaseID]bool
 	began             time.Time // of the current period
 }
 
-// age begins a new period if that is due. A pause of the leader counts as one period, because no keep-alive could arrive.
+// age begins a new period if that is due. A pause of the leader counts as one period, because no
+// keep-alive could arrive.
 func (s *spared) age() {
 	if time.Since(s.began) >= sparePeriod {
 		*s = spared{previous: s.current, began: time.Now()}

@@ -8,10 +8,11 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file has what the lessor needs only for the leases of keys with a TTL that formats 1 to 4 have put into memory.
+// This file has what the lessor needs only for the leases of keys with a TTL that formats 1 to 4
+// have put into memory.
 
-// conversion moves those leases to the disk. From format 5 on, a Renew does that. The table says which are left, so a new leader
-// goes on by itself.
+// conversion moves those leases to the disk. From format 5 on, a Renew does that. The table says
+// which are left, so a new leader goes on by itself.
 type conversion struct {
 	allowed   bool // by the format
 	cursor    leasetable.Cursor
@@ -26,7 +27,8 @@ func (l *Lessor) StartConversion() {
 	l.signal()
 }
 
-// takeConversionsLocked fills the rest of a round. It returns how long to wait for the next step, or -1 if there is none.
+// takeConversionsLocked fills the rest of a round. It returns how long to wait for the next step,
+// or -1 if there is none.
 func (l *Lessor) takeConversionsLocked(r *round, now time.Time) (idle time.Duration) {
 	c := &l.conversion
 	switch {
@@ -51,8 +53,8 @@ func (l *Lessor) takeConversionsLocked(r *round, now time.Time) (idle time.Durat
 	return 0
 }
 
-// Seal keeps the leases of keys with a TTL from being paused again, so that the downtime after a last call of Record counts for
-// them. Their keep-alives remain pending in this term.
+// Seal keeps the leases of keys with a TTL from being paused again, so that the downtime after a
+// last call of Record counts for them. Their keep-alives remain pending in this term.
 func (l *Lessor) Seal() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -61,7 +63,8 @@ func (l *Lessor) Seal() {
 
 func (l *Lessor) sealedLocked(e *entry) bool { return l.sealed && e.Own }
 
-// endedInDowntimeLocked reports whether WallClockTTL has ended a lease before this term. It only awaits its deletion.
+// endedInDowntimeLocked reports whether WallClockTTL has ended a lease before this term. It only
+// awaits its deletion.
 func (l *Lessor) endedInDowntimeLocked(id kv.LeaseID) bool {
 	if !l.hurries {
 		return false
@@ -70,8 +73,8 @@ func (l *Lessor) endedInDowntimeLocked(id kv.LeaseID) bool {
 	return ok && x.Own && !l.deadlineLocked(&x).After(l.began)
 }
 
-// postponeLocked puts off the expiry of a key with a TTL if the disk has no room for its deletion, and reports whether it has. A
-// lease from Grant never waits, because it may hold a lock.
+// postponeLocked puts off the expiry of a key with a TTL if the disk has no room for its deletion,
+// and reports whether it has. A lease from Grant never waits, because it may hold a lock.
 func (l *Lessor) postponeLocked(e *entry, now time.Time) bool {
 	x, _ := l.table.Get(e.ID)
 	if !x.Own || e.revoking || l.room == nil || l.room.MayExpire(x.Keys, x.KeyBytes) {
@@ -87,6 +90,6 @@ func (l *Lessor) postponeLocked(e *entry, now time.Time) bool {
 	return true
 }
 
-// On a full disk, expiry is retried after roomPause, plus roomPausePerLease for each lease. The second part keeps the
-// attempts from taking more than a little of a processor.
+// On a full disk, expiry is retried after roomPause, plus roomPausePerLease for each lease. The
+// second part keeps the attempts from taking more than a little of a processor.
 const roomPause, roomPausePerLease = time.Second, 50 * time.Microsecond

@@ -10,14 +10,17 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file keeps the idle leases: those that have not been kept alive in this term, and about which no decision is
-// open. Most leases are idle until they expire. The lessor has only a timer for each, and finds the rest in the table.
+// This file keeps the idle leases: those that have not been kept alive in this term, and about
+// which no decision is open. Most leases are idle until they expire. The lessor has only a timer
+// for each, and finds the rest in the table.
 //
-// A new leader starts these timers in steps. Until a lease has its timer, the table and the start of the term tell its deadline.
+// A new leader starts these timers in steps. Until a lease has its timer, the table and the start
+// of the term tell its deadline.
 //
 // A timer takes about 32 bytes, and a lease in the table about 40. Neither has pointers.
 
-// walkStep is how many leases the lessor visits while it holds the table's lock, for which apply may be waiting.
+// walkStep is how many leases the lessor visits while it holds the table's lock, for which apply
+// may be waiting.
 const walkStep = 1024
 
 // idleTimer has the fields of the same names in entry, as the time since the term began.
@@ -71,8 +74,9 @@ func (l *Lessor) unlock() {
 	l.table.Unlock()
 }
 
-// followTableLocked starts the idle timers again if the state has been replaced, because they may belong to other leases
-// with the same IDs. It deducts no running time, so that no lease ends early.
+// followTableLocked starts the idle timers again if the state has been replaced, because they may
+// belong to other leases with the same IDs. It deducts no running time, so that no lease ends
+// early.
 func (l *Lessor) followTableLocked() {
 	if l.term == 0 || l.takeover.replaced == l.table.Replaced {
 		return
@@ -139,7 +143,8 @@ func (l *Lessor) stopIdleLocked(x *leasetable.Lease) bool {
 	return ok
 }
 
-// entryLocked returns the entry of a lease, or nil if there is no such lease. An idle lease gets one.
+// entryLocked returns the entry of a lease, or nil if there is no such lease. An idle lease gets
+// one.
 func (l *Lessor) entryLocked(id kv.LeaseID) *entry {
 	if e := l.leases[id]; e != nil {
 		return e
@@ -157,7 +162,8 @@ func (l *Lessor) entryLocked(id kv.LeaseID) *entry {
 	return e
 }
 
-// compactLocked replaces an entry with an idle timer, if the table says all else that the entry does.
+// compactLocked replaces an entry with an idle timer, if the table says all else that the entry
+// does.
 func (l *Lessor) compactLocked(e *entry) {
 	x, ok := l.table.Get(e.ID)
 	if !ok || x.Generation != e.Generation || x.Runs() != e.Runs || x.Remaining == x.TTL || !e.kept.IsZero() || e.at < 0 {

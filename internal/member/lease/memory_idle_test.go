@@ -24,7 +24,8 @@ func liveHeap() int {
 	return int(m.HeapAlloc)
 }
 
-// TestMemoryOfLeases measures the table and the timers together, while the leases exist and after they have ended.
+// TestMemoryOfLeases measures the table and the timers together, while the leases exist and after
+// they have ended.
 func TestMemoryOfLeases(t *testing.T) {
 	sweep.Alone(t, "measures the heap of the whole process")
 	const n = 50_000
@@ -49,8 +50,8 @@ func TestMemoryOfLeases(t *testing.T) {
 	}
 }
 
-// TestTakeoverInSteps changes leases, asks about them and keeps them alive while a new leader starts their timers. Each
-// must expire exactly when it is due.
+// TestTakeoverInSteps changes leases, asks about them and keeps them alive while a new leader
+// starts their timers. Each must expire exactly when it is due.
 func TestTakeoverInSteps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const n, passed = 8 * walkStep, 10 * time.Second
@@ -111,7 +112,8 @@ func TestTakeoverInSteps(t *testing.T) {
 	})
 }
 
-// TestKeepAliveBeforeItsTimer checks that the takeover does not undo a keep-alive of a lease that it has yet to reach.
+// TestKeepAliveBeforeItsTimer checks that the takeover does not undo a keep-alive of a lease that
+// it has yet to reach.
 func TestKeepAliveBeforeItsTimer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New(nil, tableOf(session(1, time.Minute)))
@@ -126,7 +128,8 @@ func TestKeepAliveBeforeItsTimer(t *testing.T) {
 	})
 }
 
-// TestGrantedLeaseBecomesIdle checks that a lease has an entry only while its time is being logged, unless it is kept alive.
+// TestGrantedLeaseBecomesIdle checks that a lease has an entry only while its time is being logged,
+// unless it is kept alive.
 func TestGrantedLeaseBecomesIdle(t *testing.T) {
 	runClocked(t, []stored{fresh(1, time.Hour), fresh(2, time.Hour)}, func(f *fakeLog) {
 		f.keep(2)
@@ -142,7 +145,8 @@ func TestGrantedLeaseBecomesIdle(t *testing.T) {
 	})
 }
 
-// TestReplacedTable checks that the timer of a lease does not end another lease with its ID in a new state.
+// TestReplacedTable checks that the timer of a lease does not end another lease with its ID in a
+// new state.
 func TestReplacedTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New(nil, tableOf(session(1, time.Second)))

@@ -6,19 +6,21 @@ import (
 	"github.com/replkv/replkv/internal/codec/leasetable"
 )
 
-// This file decides when the log learns how much time the leases have left. What the log does not know is added to a
-// lease when the leader changes.
+// This file decides when the log learns how much time the leases have left. What the log does not
+// know is added to a lease when the leader changes.
 //
-// A granted lease begins paused. The lease of a TTL begins to run, because few of those are kept alive. A successor cannot
-// tell a keep-alive without an entry from none, so either keep-alives cost entries, or the loss of the leader adds the
-// length of the pause. Below format 4, every lease is paused, and is logged again after each tenth of its TTL.
+// A granted lease begins paused. The lease of a TTL begins to run, because few of those are kept
+// alive. A successor cannot tell a keep-alive without an entry from none, so either keep-alives
+// cost entries, or the loss of the leader adds the length of the pause. Below format 4, every lease
+// is paused, and is logged again after each tenth of its TTL.
 
 const (
-	// leastStep is the shortest time between two entries about a lease that nobody keeps alive. A lease with a shorter
-	// TTL ends without one.
+	// leastStep is the shortest time between two entries about a lease that nobody keeps alive. A
+	// lease with a shorter TTL ends without one.
 	leastStep = 10 * time.Second
-	// usualPause is how long a lease stays paused after a keep-alive, and longestTick how long the running time stays
-	// unlogged. With both below a minute, the loss of a leader adds less than that to a lease.
+	// usualPause is how long a lease stays paused after a keep-alive, and longestTick how long the
+	// running time stays unlogged. With both below a minute, the loss of a leader adds less than
+	// that to a lease.
 	usualPause  = 45 * time.Second
 	longestTick = 30 * time.Second
 	firstTick   = time.Second
@@ -32,8 +34,9 @@ func (e *entry) keptAt(now time.Time) {
 	e.kept, e.deadline = now, now.Add(e.TTL)
 }
 
-// recordAt returns the remaining time at which a paused lease is logged next. It is not positive if that never happens.
-// A lease whose keep-alives are regular, and less than half of its TTL apart, stays paused between them.
+// recordAt returns the remaining time at which a paused lease is logged next. It is not positive if
+// that never happens. A lease whose keep-alives are regular, and less than half of its TTL apart,
+// stays paused between them.
 func (e *entry) recordAt(clocked bool) time.Duration {
 	step := leastStep
 	if !clocked { // the lease stays paused, so it is logged again and again
@@ -52,7 +55,8 @@ func (l *Lessor) recordLocked(r *round, e *entry, now time.Time) {
 	r.add(e, Decision{Remaining: e.logged}, 1)
 }
 
-// setRunsLocked notes whether the time of a lease runs in the log, and reports whether that has changed.
+// setRunsLocked notes whether the time of a lease runs in the log, and reports whether that has
+// changed.
 func (l *Lessor) setRunsLocked(e *entry, runs bool) bool {
 	if e.Runs == runs {
 		return false
@@ -84,13 +88,14 @@ func (l *Lessor) tickLocked() time.Time {
 	return l.stamped.Add(tickAfter(l.stamped.Sub(l.began), left))
 }
 
-// tickAfter returns how long the running time may stay unlogged. That is shorter in a young term, so that leases also end if
-// no leader lasts long, and if a lease has little time left.
+// tickAfter returns how long the running time may stay unlogged. That is shorter in a young term,
+// so that leases also end if no leader lasts long, and if a lease has little time left.
 func tickAfter(led, left time.Duration) time.Duration {
 	return min(max(firstTick, led), max(leastStep, left/10), longestTick)
 }
 
-// StartClock tells the lessor that the log has a running time, so that one entry makes the time of a lease run.
+// StartClock tells the lessor that the log has a running time, so that one entry makes the time of
+// a lease run.
 func (l *Lessor) StartClock() {
 	l.lock()
 	defer l.unlock()
@@ -112,8 +117,8 @@ type recording struct {
 	done   chan struct{}
 }
 
-// Record logs the running time, and the remaining time of each paused lease. The channel is closed when that is done,
-// a round has failed, or the term has ended.
+// Record logs the running time, and the remaining time of each paused lease. The channel is closed
+// when that is done, a round has failed, or the term has ended.
 func (l *Lessor) Record() <-chan struct{} {
 	l.lock()
 	defer l.unlock()

@@ -40,8 +40,8 @@ func runClocked(t *testing.T, leases []stored, test func(f *fakeLog)) {
 	})
 }
 
-// TestRareKeepAlives checks that regular keep-alives cost no entry once the lessor knows their interval, and that a
-// lease is logged only once after them.
+// TestRareKeepAlives checks that regular keep-alives cost no entry once the lessor knows their
+// interval, and that a lease is logged only once after them.
 func TestRareKeepAlives(t *testing.T) {
 	runClocked(t, []stored{fresh(1, time.Hour)}, func(f *fakeLog) {
 		for n := range 10 {
@@ -67,7 +67,8 @@ func TestRareKeepAlives(t *testing.T) {
 	})
 }
 
-// TestTicks checks that the running time is logged early in a term, then regularly, and only while a lease needs it.
+// TestTicks checks that the running time is logged early in a term, then regularly, and only while
+// a lease needs it.
 func TestTicks(t *testing.T) {
 	runClocked(t, []stored{{ID: 1, TTL: time.Hour, Remaining: 30 * time.Minute, Since: 1}}, func(f *fakeLog) {
 		began := time.Now()

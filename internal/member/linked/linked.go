@@ -1,5 +1,6 @@
-// Package linked checks the versions of raft and Pebble in a program. replkv relies on things that they do not promise, and an
-// application's go.mod can raise them. docs/internals/dependencies.md lists those things.
+// Package linked checks the versions of raft and Pebble in a program. replkv relies on things that
+// they do not promise, and an application's go.mod can raise them. docs/internals/dependencies.md
+// lists those things.
 package linked
 
 import (
@@ -11,7 +12,8 @@ import (
 // Tested has the versions in go.mod, by module.
 var Tested = map[string]string{"github.com/hashicorp/raft": "v1.7.3", "github.com/cockroachdb/pebble/v2": "v2.1.7"}
 
-// Untested describes the modules in a program whose version is not the tested one, or returns "". info may be nil.
+// Untested describes the modules in a program whose version is not the tested one, or returns "".
+// info may be nil.
 func Untested(info *debug.BuildInfo) string {
 	if info == nil {
 		return ""

@@ -106,7 +106,8 @@ func (g *Group) isGone(id string) bool {
 	return id != g.cfg.ID && g.peers.Get(id).Silent(time.Now(), g.allows(timeouts.Gone))
 }
 
-// vacate takes its address from a silent member, because an orchestrator has given it to another replica.
+// vacate takes its address from a silent member, because an orchestrator has given it to another
+// replica.
 func (m *members) vacate(ctx context.Context, table kv.Membership, x kv.Member) (kv.Membership, error) {
 	m.g.peers.FoundAt(x.ID, "")
 	return m.list(ctx, table, x, placeholder(x.ID))

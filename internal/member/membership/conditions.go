@@ -35,9 +35,9 @@ func (g *Group) Compare(ctx context.Context, m kv.Member, req *peerpb.CompareReq
 	return resp, err
 }
 
-// Received asks a member which files it has from an unfinished transfer of a state. The result is empty if its release
-// keeps none. The request says what the state that follows is a copy of, and whether it is disputed, because this
-// member may be gone before it is asked.
+// Received asks a member which files it has from an unfinished transfer of a state. The result is
+// empty if its release keeps none. The request says what the state that follows is a copy of, and
+// whether it is disputed, because this member may be gone before it is asked.
 func (g *Group) Received(ctx context.Context, id string) ([]byte, error) {
 	for _, m := range g.Members() {
 		if m.ID != id {
@@ -82,8 +82,8 @@ func (g *Group) keepsUp(id string) bool {
 	return p.KeepsUp(time.Now(), g.patience())
 }
 
-// Successor returns the voter that should lead after this member: the fittest that is up to date. It is zero if raft should
-// choose. Unlike Conditions, it does not wait for members that are down.
+// Successor returns the voter that should lead after this member: the fittest that is up to date.
+// It is zero if raft should choose. Unlike Conditions, it does not wait for members that are down.
 func (g *Group) Successor() kv.Member {
 	var peers []condition.Peer
 	for _, m := range g.Members() {
@@ -111,7 +111,8 @@ func (g *Group) Will() vacancy.Will {
 }
 
 // Resign transfers leadership to another voter if this member is the leader and another voter
-// exists. If the transfer fails, it returns nil, and logs a warning unless all other members are stopping too.
+// exists. If the transfer fails, it returns nil, and logs a warning unless all other members are
+// stopping too.
 func (g *Group) Resign(ctx context.Context) error {
 	if g.cfg.Ctx.Err() != nil || g.cfg.Node.Raft().State() != raft.Leader || len(g.cfg.Node.Voters()) < 2 {
 		return nil
@@ -144,7 +145,8 @@ func (g *Group) TimeToLeave() time.Duration {
 	return g.takes(timeouts.LeaveFixed)
 }
 
-// Succeeded reports whether another member leads that is not stopping, and has applied all that this one has.
+// Succeeded reports whether another member leads that is not stopping, and has applied all that
+// this one has.
 func (g *Group) Succeeded(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, g.allows(timeouts.Succession))
 	defer cancel()

@@ -21,8 +21,8 @@ import (
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
-// environment looks up the cluster's name, and checks that it resolves to newcomers and to members that have moved. See
-// autopilot.Newcomer.
+// environment looks up the cluster's name, and checks that it resolves to newcomers and to members
+// that have moved. See autopilot.Newcomer.
 type environment struct {
 	id       string
 	join     []string
@@ -67,7 +67,8 @@ type moveCheck struct {
 	ended time.Time // zero while the check runs
 }
 
-// mostNames limits the look-ups that one newcomer can cause, and mostMoves the checks that a member remembers.
+// mostNames limits the look-ups that one newcomer can cause, and mostMoves the checks that a member
+// remembers.
 const mostNames, mostMoves = 16, 4 * MaxMembers
 
 // named reports whether this member looks names up. With Config.Dial, each one is just an address.
@@ -119,7 +120,8 @@ func (e *environment) namesToJoin() *peerpb.Names {
 	if !e.named() {
 		return nil
 	}
-	// A name that resolves to one member may be that member's own, or this environment's with one stale record.
+	// A name that resolves to one member may be that member's own, or this environment's with one
+	// stale record.
 	names := e.ownNames()
 	names.Listed = names.Listed || (time.Since(e.began) < timeouts.BeListed.Of(e.timeout) && slices.ContainsFunc(e.join, isName))
 	return names
@@ -153,11 +155,12 @@ func (e *environment) isAt(m kv.Member) bool {
 	return in && listed.Addr == m.Addr
 }
 
-// checkMove refuses a new start at an address that this member does not know, until a check in the background has found
-// that it is of this environment. That includes a peer with an unknown ID, which a copy of the cluster may have added. It
-// does not block.
+// checkMove refuses a new start at an address that this member does not know, until a check in the
+// background has found that it is of this environment. That includes a peer with an unknown ID,
+// which a copy of the cluster may have added. It does not block.
 //
-// A start that the state has recorded is never checked again, so a running cluster does not depend on the name server.
+// A start that the state has recorded is never checked again, so a running cluster does not depend
+// on the name server.
 func (e *environment) checkMove(id transport.Identity, how autopilot.ArrivalKind) error {
 	m := kv.Member{ID: id.From, Addr: id.Addr}
 	if !e.named() || e.isAt(m) {
@@ -204,7 +207,8 @@ func (e *environment) finishMove(ctx context.Context, id transport.Identity, how
 	}
 }
 
-// check returns an error unless m is of this environment. names is called only if this member's own do not resolve to it.
+// check returns an error unless m is of this environment. names is called only if this member's own
+// do not resolve to it.
 func (e *environment) check(ctx context.Context, m kv.Member, how autopilot.ArrivalKind, names func(context.Context) (*peerpb.Names, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, timeouts.ResolveNewcomer.Of(e.busy.Allow(e.timeout)))
 	defer cancel()
@@ -234,7 +238,8 @@ func (e *environment) check(ctx context.Context, m kv.Member, how autopilot.Arri
 	return errors.New(refusal)
 }
 
-// identify finds out who runs under each name. A replica may have another address there than the one that it reports.
+// identify finds out who runs under each name. A replica may have another address there than the
+// one that it reports.
 func (e *environment) identify(ctx context.Context, newcomer kv.Member, members []kv.Member, names []lookup) []autopilot.ResolvedName {
 	at := map[string]kv.Member{}
 	for _, m := range members {

@@ -16,7 +16,8 @@ import (
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
-// gate keeps a replica that has just joined from being ready until the next one may be stopped. See autopilot.WhyNotReady.
+// gate keeps a replica that has just joined from being ready until the next one may be stopped. See
+// autopilot.WhyNotReady.
 type gate struct {
 	g         *Group
 	recording sync.Mutex // orders the changes of the mark
@@ -43,8 +44,9 @@ func (t *gate) record() error {
 	return t.g.cfg.Dir.SetMark(datadir.NeverReady, s.Gate == autopilot.GateClosed && s.NotReadyReason != "")
 }
 
-// Admit must be called when the member is about to report that it is ready. It returns false if it must not. Until it
-// has returned true once, it asks the voters each time, because the orchestrator acts on the first answer.
+// Admit must be called when the member is about to report that it is ready. It returns false if it
+// must not. Until it has returned true once, it asks the voters each time, because the orchestrator
+// acts on the first answer.
 func (g *Group) Admit(ctx context.Context) bool {
 	switch g.standing.get().Gate {
 	case autopilot.GatePassed:
@@ -130,7 +132,8 @@ func (g *Group) askRows(ctx context.Context, members []kv.Member) (autopilot.Tab
 	return rows, answers
 }
 
-// Annotate adds to this member's condition what only the group knows, and hears a goodbye. to is the member that has asked.
+// Annotate adds to this member's condition what only the group knows, and hears a goodbye. to is
+// the member that has asked.
 func (g *Group) Annotate(to string, req *peerpb.CompareRequest, resp *peerpb.CompareResponse) {
 	resp.Stopping = g.standing.get().Stopping
 	resp.AvoidsLeading = g.cfg.AvoidLeading

@@ -63,7 +63,8 @@ func (g *Group) CheckPeer(id transport.Identity) error {
 	return nil
 }
 
-// arrival reports whether the state lacks a peer's present start. A member without a configuration cannot tell.
+// arrival reports whether the state lacks a peer's present start. A member without a configuration
+// cannot tell.
 func (g *Group) arrival(id string, c store.Claim) (_ autopilot.ArrivalKind, isNew bool) {
 	if len(c.Starts) == 0 || g.cfg.Dir.State.State().ConfigIndex == 0 || g.cfg.Node.Raft() == nil {
 		return 0, false
@@ -126,8 +127,8 @@ func (g *Group) works() bool {
 	return g.cfg.Node.Barrier(ctx, g.cfg.Ctx) == nil
 }
 
-// expel is called once the cluster has refused an incarnation of this directory. With Config.Voters, the member asks to
-// join again. Otherwise it stops.
+// expel is called once the cluster has refused an incarnation of this directory. With
+// Config.Voters, the member asks to join again. Otherwise it stops.
 func (g *Group) expel(incarnation [16]byte, why error) {
 	switch id := g.cfg.Dir.Identity; {
 	case incarnation != id.Recorded().Incarnation || g.standing.get().Out != nil: // old news

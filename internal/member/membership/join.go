@@ -34,13 +34,14 @@ func (g *Group) askToJoin(addr string, req *peerpb.JoinRequest) (transport.Ident
 
 var errNotAdmitted = errors.New("the cluster exists already, and has not admitted this member yet")
 
-// notAdmitted records why an attempt to join has failed. It does not wrap err, because calls on this member
-// must not match another member's error.
+// notAdmitted records why an attempt to join has failed. It does not wrap err, because calls on
+// this member must not match another member's error.
 func (s *discovery) notAdmitted(err error) {
 	s.g.standing.change(func(st *autopilot.Standing) { st.Waits, st.JoinErr = fmt.Errorf("%w: %v", errNotAdmitted, err), err })
 }
 
-// join asks the members at these addresses to add this empty member, unless it is unclear which cluster is the right one.
+// join asks the members at these addresses to add this empty member, unless it is unclear which
+// cluster is the right one.
 func (s *discovery) join(addrs []string, unclear error) {
 	g := s.g
 	if unclear != nil {
@@ -69,9 +70,10 @@ func (s *discovery) join(addrs []string, unclear error) {
 		case g.cfg.Ctx.Err() != nil:
 			return
 		case errors.Is(err, kv.ErrStaleIdentity) && waits:
-			// The member has lost its disk and was started as usual. It joins once an operator has removed it. Each attempt costs
-			// the cluster a log entry. Peers stays in the configuration, so a supervisor may start the member before that removal.
-			// With Join, the member stops instead.
+			// The member has lost its disk and was started as usual. It joins once an operator has
+			// removed it. Each attempt costs the cluster a log entry. Peers stays in the
+			// configuration, so a supervisor may start the member before that removal. With Join,
+			// the member stops instead.
 			g.cfg.Failing.Report(notJoined, err)
 			s.notAdmitted(err)
 			wait.Pause(g.cfg.Ctx, nil, g.takes(timeouts.JoinAgain))
@@ -131,8 +133,9 @@ func (s *discovery) joined(from transport.Identity, resp *peerpb.JoinResponse) {
 	g.cfg.Logger.Info("joined the cluster", "through", from.From, "members", len(resp.GetMembers()))
 }
 
-// rejoin asks the cluster to add this directory again, under a new incarnation. The directory keeps its data: the leader
-// first checks that its own history contains all of it, and the member then catches up like any other that was away.
+// rejoin asks the cluster to add this directory again, under a new incarnation. The directory keeps
+// its data: the leader first checks that its own history contains all of it, and the member then
+// catches up like any other that was away.
 //
 // The directory's log is a prefix of the history, so only its promises are void.
 func (s *discovery) rejoin(peers []autopilot.PeerInfo) {
@@ -180,7 +183,8 @@ func (s *discovery) rejoin(peers []autopilot.PeerInfo) {
 	s.notRejoined(err)
 }
 
-// returnRequest uses the same incarnation until it has joined, so that the leader recognizes a retry.
+// returnRequest uses the same incarnation until it has joined, so that the leader recognizes a
+// retry.
 func (s *discovery) returnRequest() (*peerpb.JoinRequest, error) {
 	g := s.g
 	if s.incarnation == [16]byte{} {

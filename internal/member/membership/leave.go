@@ -23,10 +23,12 @@ import (
 // ErrNoSuccessor is described by replkv.ErrNoSuccessor.
 var ErrNoSuccessor = errors.New("the member has stopped with its vote")
 
-// keepQuorumFor is how long a member without a deadline keeps the quorum. It fits into Kubernetes' grace period.
+// keepQuorumFor is how long a member without a deadline keeps the quorum. It fits into Kubernetes'
+// grace period.
 const keepQuorumFor = 25 * time.Second
 
-// Stop makes this member say that it is stopping. It tells all members, because any of them may lead next.
+// Stop makes this member say that it is stopping. It tells all members, because any of them may
+// lead next.
 func (g *Group) Stop() {
 	g.standing.change(func(s *autopilot.Standing) { s.Stopping = true })
 	if !g.manages() {
@@ -43,8 +45,8 @@ func (g *Group) Stop() {
 	}
 }
 
-// AwaitGoodbyes gives the requests of Stop a moment to arrive before the member closes its connections. A member
-// that misses one takes the stop for a crash.
+// AwaitGoodbyes gives the requests of Stop a moment to arrive before the member closes its
+// connections. A member that misses one takes the stop for a crash.
 func (g *Group) AwaitGoodbyes(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, g.takes(timeouts.PollPeer))
 	defer cancel()
@@ -55,7 +57,8 @@ func (g *Group) AwaitGoodbyes(ctx context.Context) {
 // Stopping reports whether Stop has been called.
 func (g *Group) Stopping() bool { return g.standing.get().Stopping }
 
-// leave records on the leader that a member is stopping. It returns notYet while that member should keep running.
+// leave records on the leader that a member is stopping. It returns notYet while that member should
+// keep running.
 func (m *members) leave(table kv.Membership, req *peerpb.ChangeRequest) error {
 	m.g.peers.Stops(req.GetId())
 	if duty := autopilot.ShutdownDelayOf(m.g.rows(table), m.g.Wanted(), req.GetId(), req.GetKeepsQuorum()); duty != autopilot.NoDelay {
@@ -64,9 +67,9 @@ func (m *members) leave(table kv.Membership, req *peerpb.ChangeRequest) error {
 	return nil
 }
 
-// Leave hands this member's vote to a spare, if there is one. It must follow Stop. It gives up if there is no leader
-// for a while, and early enough before the end of ctx for a transfer of leadership. It returns ErrNoSuccessor if the
-// vote should have moved and has not.
+// Leave hands this member's vote to a spare, if there is one. It must follow Stop. It gives up if
+// there is no leader for a while, and early enough before the end of ctx for a transfer of
+// leadership. It returns ErrNoSuccessor if the vote should have moved and has not.
 func (g *Group) Leave(ctx context.Context) error {
 	if !g.manages() || g.standing.get().Out != nil {
 		return nil
@@ -88,13 +91,14 @@ func (g *Group) Leave(ctx context.Context) error {
 	return nil
 }
 
-// shutdownDelayNow asks all members instead of the leader. A quorum that is lost already is no reason to keep running,
-// unless this member was told to wait in order to keep it.
+// shutdownDelayNow asks all members instead of the leader. A quorum that is lost already is no
+// reason to keep running, unless this member was told to wait in order to keep it.
 func (g *Group) shutdownDelayNow(ctx context.Context, held bool) autopilot.ShutdownDelay {
 	look, cancel := context.WithTimeout(ctx, g.allows(timeouts.LastLook))
 	defer cancel()
 	rows, answers := g.askRows(look, slices.DeleteFunc(g.Members(), func(m kv.Member) bool { return m.ID == g.cfg.ID }))
-	// The others may be busy although this process is not, so a silent one may need this vote, and cannot replace it.
+	// The others may be busy although this process is not, so a silent one may need this vote, and
+	// cannot replace it.
 	hurried := ctx.Err() != nil && g.cfg.Busy.Allowance() > 0
 	late := hurried || look.Err() != nil
 	for i := range rows { // only the leader knows who refuses entries, so its objection stands while that is possible
@@ -110,7 +114,8 @@ func (g *Group) shutdownDelayNow(ctx context.Context, held bool) autopilot.Shutd
 	return autopilot.ShutdownDelayOf(rows, g.cfg.Voters, g.cfg.ID, g.settings.Restores && (held || rows.HasQuorum()))
 }
 
-// awaitRelease asks the leader until that lets this member go. held is true if a leader has told it to wait.
+// awaitRelease asks the leader until that lets this member go. held is true if a leader has told it
+// to wait.
 func (g *Group) awaitRelease(ctx context.Context) (held, released bool) {
 	end, limited := ctx.Deadline()
 	if limited {

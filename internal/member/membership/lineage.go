@@ -11,11 +11,11 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file gives each history its own name, the lineage. The cluster's ID cannot serve, because a cluster that is
-// founded again has the same one.
+// This file gives each history its own name, the lineage. The cluster's ID cannot serve, because a
+// cluster that is founded again has the same one.
 //
-// The lineage is committed through the log, so that existing clusters get one. A restore only clears it, because several
-// members may restore the same backup, and must end with equal states.
+// The lineage is committed through the log, so that existing clusters get one. A restore only
+// clears it, because several members may restore the same backup, and must end with equal states.
 
 // Lineage returns the name of this member's history, or zero if it has none.
 func (g *Group) Lineage() [16]byte {
@@ -25,8 +25,8 @@ func (g *Group) Lineage() [16]byte {
 // hasLineage reports whether the applied state has a lineage.
 func (g *Group) hasLineage() bool { return g.cfg.Dir.State.State().Lineage() != [16]byte{} }
 
-// lacksLineage reports whether the leader has yet to commit one. The founders of a promise (see autopilot/bootstrap.go) know it before
-// the format has been raised.
+// lacksLineage reports whether the leader has yet to commit one. The founders of a promise (see
+// autopilot/bootstrap.go) know it before the format has been raised.
 func (g *Group) lacksLineage() bool {
 	return !g.hasLineage() && (g.Format() >= command.Format3 || g.Lineage() != [16]byte{})
 }
@@ -72,8 +72,9 @@ func (m *members) name(ctx context.Context, table kv.Membership) error {
 	return m.g.cfg.Node.Submit(ctx, command.Alone(op)).Err
 }
 
-// foundersFormat returns the newest format that the founders of a promise know, which is at least 3. It does not wait for a
-// founder that has never been heard from, because that one has no data, and may never come.
+// foundersFormat returns the newest format that the founders of a promise know, which is at
+// least 3. It does not wait for a founder that has never been heard from, because that one has no
+// data, and may never come.
 func (m *members) foundersFormat(ctx context.Context, table kv.Membership) kv.Format {
 	format := newest(m.g.cfg.Release)
 	for _, a := range m.askAll(ctx, table) {

@@ -15,7 +15,8 @@ type Names interface {
 	Own(addrs []string) (addr string, ok bool)
 }
 
-// SystemNames returns the Names of a member with this address, which may be a placeholder. Look-ups end when life is done.
+// SystemNames returns the Names of a member with this address, which may be a placeholder. Look-ups
+// end when life is done.
 func SystemNames(life context.Context, addr string) Names {
 	return systemNames{dial.New(life), addr}
 }

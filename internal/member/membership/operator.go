@@ -9,15 +9,15 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// RefuseRemoved returns an error if an operator's certificate, which is valid for ids, is that of a removed member. A
-// certificate that is also valid for a current member is accepted.
+// RefuseRemoved returns an error if an operator's certificate, which is valid for ids, is that of a
+// removed member. A certificate that is also valid for a current member is accepted.
 func (g *Group) RefuseRemoved(ctx context.Context, ids []string, a kv.Access) error {
 	if len(ids) == 0 {
 		return nil
 	}
 	if a.Op != "Status" { // Status must answer quickly without a leader
-		// The removal may not have been applied here yet. Without a leader, the local state has to do,
-		// because operators need a backup most of all then.
+		// The removal may not have been applied here yet. Without a leader, the local state has to
+		// do, because operators need a backup most of all then.
 		brief, cancel := context.WithTimeout(ctx, g.patience())
 		_ = g.cfg.Node.Barrier(brief, g.cfg.Ctx)
 		cancel()

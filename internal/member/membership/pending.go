@@ -18,13 +18,15 @@ import (
 
 // This file says why a member serves no calls yet.
 
-// Report is what the health check needs to know of a member's membership. An error or a text is zero unless it applies.
+// Report is what the health check needs to know of a member's membership. An error or a text is
+// zero unless it applies.
 type Report struct {
 	Unlocated error  // why the member does not know its address
 	Refused   error  // why its latest attempt to join has failed
 	Foreign   error  // which of the members that it expects belong to another cluster
 	Rivals    string // why it refuses calls; see autopilot.SplitBrainStatus
-	// Pending is why it serves no writes, although it belongs to a cluster. It wraps no other error.
+	// Pending is why it serves no writes, although it belongs to a cluster. It wraps no other
+	// error.
 	Pending  error
 	Held     string // why it is not ready yet, although it serves calls
 	Stopping bool
@@ -73,13 +75,15 @@ func (g *Group) NoLeader() error {
 	return kv.ErrNoLeader
 }
 
-// awaitAllVoters makes this member of a restored cluster refuse writes until that has all its voters, also after a restart.
+// awaitAllVoters makes this member of a restored cluster refuse writes until that has all its
+// voters, also after a restart.
 func (g *Group) awaitAllVoters() error {
 	g.standing.change(func(s *autopilot.Standing) { s.Restored = true })
 	return g.cfg.Dir.SetMark(datadir.AwaitsVoters, true)
 }
 
-// lacksVoters returns an error while a cluster from a name or from an archive has never been written to, and has too few voters.
+// lacksVoters returns an error while a cluster from a name or from an archive has never been
+// written to, and has too few voters.
 func (g *Group) lacksVoters() error {
 	s := g.standing.get()
 	unused := s.Restored || (g.cfg.Names != nil && g.cfg.Dir.State.State().Revision <= 1)

@@ -37,8 +37,8 @@ func (s *discovery) ask(step autopilot.Step) {
 
 const notLocated = "this member does not know its own address yet"
 
-// lookUp also looks for this member's address, if it has none. While the name server fails, the address in the table
-// will do, if the machine still has it.
+// lookUp also looks for this member's address, if it has none. While the name server fails, the
+// address in the table will do, if the machine still has it.
 func (s *discovery) lookUp() {
 	g, name := s.g, new(autopilot.ResolvedJoin)
 	s.answers.Resolved = name
@@ -77,7 +77,8 @@ type greeting struct {
 	err  error
 }
 
-// hello greets all addresses at once. That also makes a leader that could not reach this member retry immediately.
+// hello greets all addresses at once. That also makes a leader that could not reach this member
+// retry immediately.
 func (g *Group) hello(ctx context.Context, addrs []string) []greeting {
 	ctx, cancel := context.WithTimeout(ctx, g.patience())
 	defer cancel()
@@ -105,7 +106,8 @@ func (s *discovery) greet(addrs []string) {
 	}
 }
 
-// displaced lets a non-voter notice that another replica answers at a member's address. A voter's own requests show that.
+// displaced lets a non-voter notice that another replica answers at a member's address. A voter's
+// own requests show that.
 func (s *discovery) displaced(addr, by string) {
 	g := s.g
 	for _, m := range g.Members() {
@@ -124,8 +126,8 @@ func (x *greeting) peer(at string) autopilot.PeerInfo {
 	return p
 }
 
-// unanswered records why an address did not respond to a greeting that began at the given time. The error is attributed
-// to the member that should be there.
+// unanswered records why an address did not respond to a greeting that began at the given time. The
+// error is attributed to the member that should be there.
 func (s *discovery) unanswered(addr string, began time.Time, err error) {
 	g, name := s.g, addr
 	for _, m := range g.Members() {
@@ -189,8 +191,8 @@ func (s *discovery) inquire(peers []autopilot.PeerInfo) {
 	q.AcceptedByLeader = !byLeader && (len(q.Rejections) > 0 || g.standing.get().Doubt != nil) && g.works()
 }
 
-// refusalOf returns what a member says about this one, whose directory has been a member since the given index. Its Err
-// is nil if the member accepts it.
+// refusalOf returns what a member says about this one, whose directory has been a member since the
+// given index. Its Err is nil if the member accepts it.
 func (s *discovery) refusalOf(p *autopilot.PeerInfo, since uint64) autopilot.PeerRejection {
 	g := s.g
 	row, _ := g.cfg.Dir.State.Member(p.ID)

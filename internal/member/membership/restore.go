@@ -11,24 +11,28 @@ import (
 	"github.com/replkv/replkv/store"
 )
 
-// This file bootstraps a cluster with the data in an archive. Only the initial member with the lowest ID reads that. If there
-// is data, it bootstraps the cluster alone, and the others join. Otherwise it writes the first entry, and the others follow.
+// This file bootstraps a cluster with the data in an archive. Only the initial member with the
+// lowest ID reads that. If there is data, it bootstraps the cluster alone, and the others join.
+// Otherwise it writes the first entry, and the others follow.
 //
-// The member hands the state to its running raft as a snapshot, with itself as the only voter. Until that is durable, its
-// identity says that the directory is abandoned, so the restore begins again after a crash.
+// The member hands the state to its running raft as a snapshot, with itself as the only voter.
+// Until that is durable, its identity says that the directory is abandoned, so the restore begins
+// again after a crash.
 
 // Revival is how an initial member restores automatically from an archive.
 type Revival struct {
-	// Used reports whether the archive has data. It fails if a cluster has begun to write there, and has left none.
+	// Used reports whether the archive has data. It fails if a cluster has begun to write there,
+	// and has left none.
 	Used func(context.Context) (bool, error)
-	// Restore returns the result of datadir.Dir.Prepare, or nil if the archive has no data. It fails only if ctx is done,
-	// and tells why it takes long.
+	// Restore returns the result of datadir.Dir.Prepare, or nil if the archive has no data. It
+	// fails only if ctx is done, and tells why it takes long.
 	Restore func(ctx context.Context, waits func(error)) (*store.Store, error)
 	// Install makes raft begin with that state.
 	Install func(*store.Store) error
 }
 
-// restore is a call of Revival.Restore. It runs beside discovery, which must go on looking for members with data.
+// restore is a call of Revival.Restore. It runs beside discovery, which must go on looking for
+// members with data.
 type restore struct {
 	result chan *store.Store // unbuffered, so that a state always has an owner
 	state  *store.Store      // once it has been received

@@ -10,10 +10,11 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file refuses calls while another cluster serves under the same list. See autopilot.SplitBrainStatus.
+// This file refuses calls while another cluster serves under the same list. See
+// autopilot.SplitBrainStatus.
 
-// SplitError is the error of a call that a split brain keeps this member from serving. It matches kv.ErrNoLeader, so that
-// clients try another member.
+// SplitError is the error of a call that a split brain keeps this member from serving. It matches
+// kv.ErrNoLeader, so that clients try another member.
 type SplitError struct{ rivals string }
 
 func (e SplitError) Error() string {
@@ -28,7 +29,8 @@ func (g *Group) noteRivalry(r autopilot.SplitBrainStatus) {
 	g.cfg.Failing.Report("this member refuses calls to prevent a split brain", g.split())
 }
 
-// split returns a SplitError if the member knows of another cluster under its list, and nil otherwise.
+// split returns a SplitError if the member knows of another cluster under its list, and nil
+// otherwise.
 func (g *Group) split() error {
 	if rivals := g.standing.get().SplitBrain.OtherClusters; rivals != "" {
 		return SplitError{rivals}
@@ -36,8 +38,8 @@ func (g *Group) split() error {
 	return nil
 }
 
-// CheckRivals returns a SplitError during a split brain. After a start, a member without a majority of its list
-// first waits for the answers of the others, unless ctx ends.
+// CheckRivals returns a SplitError during a split brain. After a start, a member without a majority
+// of its list first waits for the answers of the others, unless ctx ends.
 func (g *Group) CheckRivals(ctx context.Context) error {
 	for {
 		switch r := g.standing.get().SplitBrain; {

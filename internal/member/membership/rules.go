@@ -15,8 +15,8 @@ import (
 // and log entries, even if it was never started.
 const MaxMembers = 100
 
-// checkAdd decides whether a member may be added. listed is true if the same change has been made before. toBeVoter says
-// whether a non-voter with that ID is about to be promoted.
+// checkAdd decides whether a member may be added. listed is true if the same change has been made
+// before. toBeVoter says whether a non-voter with that ID is about to be promoted.
 func checkAdd(table kv.Membership, m kv.Member, toBeVoter bool) (listed bool, err error) {
 	for _, x := range table.Members {
 		switch {
@@ -46,7 +46,8 @@ func votersAfter(table kv.Membership, added, removed string) (after []kv.Member)
 	return after
 }
 
-// checkQuorum refuses a change after which half of the voters or more would be down, or that promotes a member that is down.
+// checkQuorum refuses a change after which half of the voters or more would be down, or that
+// promotes a member that is down.
 func checkQuorum(voters int, down map[string]error, added string) error {
 	if err := down[added]; err != nil {
 		return fmt.Errorf("%w: %s is unreachable: %v", kv.ErrUnsafeChange, added, err)
@@ -78,7 +79,8 @@ func nextMove(table kv.Membership, m kv.Member, reported func(id string) (addr s
 		addr, _ := reported(m.ID)
 		return move{m, addr}, nil
 	}
-	// raft lists no address twice. If members have each moved to the address of the next, one of them must make room.
+	// raft lists no address twice. If members have each moved to the address of the next, one of
+	// them must make room.
 	for next, steps := first, 0; taken && steps < len(table.Members); steps++ {
 		if next.ID == m.ID {
 			return move{first, placeholder(first.ID)}, nil
@@ -94,7 +96,8 @@ func nextMove(table kv.Membership, m kv.Member, reported func(id string) (addr s
 // Members that have swapped addresses need such a placeholder, because raft lists no address twice.
 func placeholder(id string) string { return id + ".moving.invalid:1" }
 
-// checkConfirmed returns kv.ErrUnsafeChange if a member does not know a format, and notYet if one has not answered.
+// checkConfirmed returns kv.ErrUnsafeChange if a member does not know a format, and notYet if one
+// has not answered.
 func checkConfirmed(answers []confirmation, format kv.Format) error {
 	var old, silent []string
 	for _, a := range answers {
@@ -114,7 +117,8 @@ func checkConfirmed(answers []confirmation, format kv.Format) error {
 	return nil
 }
 
-// commonFormat returns the newest format that all members have confirmed, or 0 if one has not answered.
+// commonFormat returns the newest format that all members have confirmed, or 0 if one has not
+// answered.
 func commonFormat(answers []confirmation) kv.Format {
 	format := kv.Format(math.MaxUint32)
 	for _, a := range answers {
@@ -126,15 +130,16 @@ func commonFormat(answers []confirmation) kv.Format {
 	return format
 }
 
-// isNew reports whether a cluster may raise its format without being asked. It may not if a release of format 1 has ever
-// run on the directory of a founder, because its users may want to go back.
+// isNew reports whether a cluster may raise its format without being asked. It may not if a release
+// of format 1 has ever run on the directory of a founder, because its users may want to go back.
 func isNew(answers []confirmation) bool {
 	oldFounder := slices.ContainsFunc(answers, func(a confirmation) bool { return a.err == nil && a.founder && !a.founding })
 	return !oldFounder && slices.ContainsFunc(answers, func(a confirmation) bool { return a.founding })
 }
 
-// directories decides the result of Group.Directories. recorded returns zero for a member that has not registered. An
-// archive knows its cluster by these IDs, so they must outlast the loss of a minority.
+// directories decides the result of Group.Directories. recorded returns zero for a member that has
+// not registered. An archive knows its cluster by these IDs, so they must outlast the loss of a
+// minority.
 func directories(self string, own [16]byte, table []kv.Member, recorded func(id string) [16]byte) [][16]byte {
 	ids := [][16]byte{own}
 	var voters, known int

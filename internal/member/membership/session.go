@@ -24,8 +24,8 @@ func (g *Group) OpenSession(ctx context.Context) (id command.SessionID, err erro
 			wait.Pause(ctx, nil, g.takes(timeouts.PollWaiting))
 			continue
 		}
-		// A new single store raises its format and names its history first, so that no entry follows its first write by
-		// chance. If that fails, the write does not need it.
+		// A new single store raises its format and names its history first, so that no entry
+		// follows its first write by chance. If that fails, the write does not need it.
 		if g.cfg.Addr == "" && g.Unfinished() {
 			g.Upgrade(ctx, true)
 		}
@@ -69,8 +69,8 @@ func openingError(id string, res *command.BatchResult) error {
 	return fmt.Errorf("the session was refused with status %d", res.Ops[0].Status)
 }
 
-// Directories returns the IDs of the members' directories, this member's first. It returns nil until the cluster has
-// recorded this one, and those of a majority of the voters.
+// Directories returns the IDs of the members' directories, this member's first. It returns nil
+// until the cluster has recorded this one, and those of a majority of the voters.
 func (g *Group) Directories() [][16]byte {
 	return directories(g.cfg.ID, g.cfg.Dir.Identity.Recorded().Incarnation, datadir.Members(g.cfg.Node.Configuration()), func(id string) [16]byte {
 		m, _ := g.cfg.Dir.State.Member(id)

@@ -76,7 +76,8 @@ func (g *Group) CheckVote(lastLogIndex uint64) error {
 	return g.MayVote()
 }
 
-// noteRegistered confirms the directory once the applied state contains this member's current start.
+// noteRegistered confirms the directory once the applied state contains this member's current
+// start.
 func (g *Group) noteRegistered() {
 	id := g.cfg.Dir.Identity
 	registered := func(s *autopilot.Standing) bool {
@@ -98,7 +99,8 @@ func (g *Group) noteRegistered() {
 	})
 }
 
-// recordRegistered notes on disk that the cluster knows the current start, so that earlier starts can be forgotten.
+// recordRegistered notes on disk that the cluster knows the current start, so that earlier starts
+// can be forgotten.
 func (g *Group) recordRegistered() {
 	if g.cfg.Dir.Log.BelowFloor() {
 		if err := g.cfg.Dir.Log.Whole(); err != nil {
@@ -113,7 +115,8 @@ func (g *Group) recordRegistered() {
 	g.introduce()
 }
 
-// setOut records why the member is out of the cluster, or nil once it is in again. Either way, it must be confirmed anew.
+// setOut records why the member is out of the cluster, or nil once it is in again. Either way, it
+// must be confirmed anew.
 func (g *Group) setOut(why error) {
 	g.standing.change(func(s *autopilot.Standing) {
 		s.Out = why
@@ -124,9 +127,9 @@ func (g *Group) setOut(why error) {
 	g.introduce()
 }
 
-// flushMembers flushes the state whenever its members or its format have changed. After a crash, this member has
-// only the flushed state until there is a leader again, but it must already know which directories
-// to refuse.
+// flushMembers flushes the state whenever its members or its format have changed. After a crash,
+// this member has only the flushed state until there is a leader again, but it must already know
+// which directories to refuse.
 func (g *Group) flushMembers() {
 	g.flush.Run(g.cfg.Ctx, func() {
 		g.cfg.Failing.Retry(g.cfg.Ctx, "could not write the list of members to disk", func() error {
@@ -170,7 +173,8 @@ func (g *Group) Running() bool {
 	return !g.cfg.Dir.Identity.AtOrigin(max(g.cfg.Node.Raft().LastIndex(), g.cfg.Dir.FloorIndex))
 }
 
-// blank reports whether this directory has at most the first entry, which all histories of a cluster share.
+// blank reports whether this directory has at most the first entry, which all histories of a
+// cluster share.
 func (g *Group) blank() bool { return g.newestIndex() <= 1 }
 
 // newestIndex returns the newest entry that this directory is known to have had.

@@ -11,18 +11,19 @@ import (
 	"github.com/replkv/replkv/internal/member/timeouts"
 )
 
-// This file makes the first readiness of a new replica wait for a comparison of its data. Otherwise a rollout would
-// replace all independent states with copies of the leader's. The same holds for a member that restarts, and catches
-// up with a snapshot. Votes never wait for it.
+// This file makes the first readiness of a new replica wait for a comparison of its data. Otherwise
+// a rollout would replace all independent states with copies of the leader's. The same holds for a
+// member that restarts, and catches up with a snapshot. Votes never wait for it.
 //
-// Only readiness holds up an orchestrator, and a copy is as good a voter as its source. One independent member is enough,
-// because a dead voter must not stall the rollout. A dispute ends the wait, because waiting would not resolve it.
+// Only readiness holds up an orchestrator, and a copy is as good a voter as its source. One
+// independent member is enough, because a dead voter must not stall the rollout. A dispute ends the
+// wait, because waiting would not resolve it.
 
 // ErrOnTrial is why a new replica is not ready during that time.
 var ErrOnTrial = errors.New("its data has not been compared with that of an independent member yet")
 
-// awaitsFirstCheck reports whether readiness waits for the first consistency check. Once it has stopped waiting, it never
-// does again.
+// awaitsFirstCheck reports whether readiness waits for the first consistency check. Once it has
+// stopped waiting, it never does again.
 func (t *gate) awaitsFirstCheck() bool {
 	g, s := t.g, t.g.standing.get()
 	switch {

@@ -7,10 +7,11 @@ import (
 	"github.com/replkv/replkv/transport"
 )
 
-// This file keeps a copy of a running member's directory from taking its place. Such a copy looks like the member after
-// a crash. Only the fact that the member still answers tells them apart.
+// This file keeps a copy of a running member's directory from taking its place. Such a copy looks
+// like the member after a crash. Only the fact that the member still answers tells them apart.
 
-// checkTwin refuses a new start of a member at another address while the start that the cluster knows still answers.
+// checkTwin refuses a new start of a member at another address while the start that the cluster
+// knows still answers.
 func (g *Group) checkTwin(id transport.Identity) error {
 	if len(id.Starts) == 0 {
 		return nil

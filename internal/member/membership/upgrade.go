@@ -67,8 +67,9 @@ func (g *Group) Founding() bool {
 	return g.Format() == command.Format1 && g.cfg.Dir.Identity.Founding()
 }
 
-// FormatDue reports whether a cluster that was founded from a list is about to raise its format. If a founder is stopped before
-// that, the others stay at format 1. One may be lost already, so this holds only for a short time after the first call.
+// FormatDue reports whether a cluster that was founded from a list is about to raise its format. If
+// a founder is stopped before that, the others stay at format 1. One may be lost already, so this
+// holds only for a short time after the first call.
 func (g *Group) FormatDue() bool {
 	return g.cfg.Wait && g.Founding() && time.Since(g.formatDueSince()) < g.allows(timeouts.Raise)
 }

@@ -15,10 +15,11 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file tells autopilot.NextChange what the leader knows, and has the changes that only that asks for.
+// This file tells autopilot.NextChange what the leader knows, and has the changes that only that
+// asks for.
 
-// manages reports whether this member, as the leader, changes the members by itself. Without a lineage it could take an
-// old disk for a member of the present history.
+// manages reports whether this member, as the leader, changes the members by itself. Without a
+// lineage it could take an old disk for a member of the present history.
 func (g *Group) manages() bool { return g.cfg.Voters > 0 && g.hasLineage() }
 
 // Wanted returns how many voters this member keeps as the leader, or 0.
@@ -29,7 +30,8 @@ func (g *Group) Wanted() int {
 	return g.cfg.Voters
 }
 
-// defaultReplaceAfter can be short, because a replaced member joins again by itself, and keeps its data.
+// defaultReplaceAfter can be short, because a replaced member joins again by itself, and keeps its
+// data.
 const defaultReplaceAfter = 30 * time.Second
 
 // replaceAfter returns Config.ReplaceAfter, or its default with Config.Voters.

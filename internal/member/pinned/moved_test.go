@@ -37,7 +37,8 @@ func TestMoveDuringOpen(t *testing.T) {
 	}
 }
 
-// The call would otherwise fail with "no such file or directory", and the store would stop with that error.
+// The call would otherwise fail with "no such file or directory", and the store would stop with
+// that error.
 func TestMoveDuringFailedCall(t *testing.T) {
 	for name, call := range map[string]func(fs *FS, path string) error{
 		"Create":  func(fs *FS, path string) error { _, err := fs.Create(path, ""); return err },

@@ -1,5 +1,6 @@
-// Package pinned keeps an open store from changing the files of another one. The engines use paths, so after the store's
-// directory has been deleted or renamed, they would reach whichever directory takes its place.
+// Package pinned keeps an open store from changing the files of another one. The engines use paths,
+// so after the store's directory has been deleted or renamed, they would reach whichever directory
+// takes its place.
 package pinned
 
 import (
@@ -19,14 +20,15 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// FS is the operating system's file system for an open store. Before it opens or changes a file, and after an error, it
-// checks that the pinned directories are still there. It fails for good once one is not. Reads, writes and syncs of open
-// files are not checked.
-// Pin, Release and Watch do nothing on a nil *FS.
+// FS is the operating system's file system for an open store. Before it opens or changes a file,
+// and after an error, it checks that the pinned directories are still there. It fails for good once
+// one is not. Reads, writes and syncs of open files are not checked. Pin, Release and Watch do
+// nothing on a nil *FS.
 //
-// The check and the call are two steps, so a file that is opened for writing is checked again. A call that is under way at
-// the moment of a move can still leave an empty file in the new directory, or rename or delete one there. The files of a
-// Config.LogStore get only the check that Watch makes once a second.
+// The check and the call are two steps, so a file that is opened for writing is checked again. A
+// call that is under way at the moment of a move can still leave an empty file in the new
+// directory, or rename or delete one there. The files of a Config.LogStore get only the check that
+// Watch makes once a second.
 type FS struct {
 	disk.FS
 	pins    atomic.Pointer[[]pin]
@@ -34,7 +36,8 @@ type FS struct {
 	onMoved func(error) // may be nil
 }
 
-// New returns an FS that calls onMoved once, when it finds that a directory has moved. onMoved may be nil.
+// New returns an FS that calls onMoved once, when it finds that a directory has moved. onMoved may
+// be nil.
 func New(onMoved func(error)) *FS { return &FS{FS: disk.Default, onMoved: onMoved} }
 
 // pin is a directory at its path. It stays open, so that no other directory gets its inode number.
@@ -43,7 +46,8 @@ type pin struct {
 	info iofs.FileInfo
 }
 
-// Pin adds a directory. It does nothing if path leads to none, as with a LogStore that has no files.
+// Pin adds a directory. It does nothing if path leads to none, as with a LogStore that has no
+// files.
 func (f *FS) Pin(path string) error {
 	if f == nil {
 		return nil
@@ -79,8 +83,8 @@ func (f *FS) Release() {
 	}
 }
 
-// check returns an error if a path no longer leads to its directory. Other errors of the disk prove no such thing. The
-// error does not match fs.ErrNotExist, which callers take for a missing file.
+// check returns an error if a path no longer leads to its directory. Other errors of the disk prove
+// no such thing. The error does not match fs.ErrNotExist, which callers take for a missing file.
 func (f *FS) check() error {
 	if err := f.moved.Load(); err != nil {
 		return *err
@@ -101,7 +105,8 @@ func (f *FS) check() error {
 // pathCheckInterval limits for how long a store whose directory is gone acknowledges writes.
 const pathCheckInterval = time.Second
 
-// Watch also finds a move while the store only appends to open files. It returns after a move, or when ctx ends.
+// Watch also finds a move while the store only appends to open files. It returns after a move, or
+// when ctx ends.
 func (f *FS) Watch(ctx context.Context) {
 	if f == nil {
 		return
@@ -131,8 +136,8 @@ func (f *FS) Limits(dir string) []disk.Limit {
 	return nil
 }
 
-// writable opens a file for writing. That takes several system calls, so it checks again afterwards: the file may be the
-// other store's.
+// writable opens a file for writing. That takes several system calls, so it checks again
+// afterwards: the file may be the other store's.
 func (f *FS) writable(open func() (vfs.File, error)) (vfs.File, error) {
 	file, err := checked(f, open)
 	if err != nil {
@@ -161,8 +166,8 @@ func (f *FS) do(op func() error) error {
 	return f.explain(op())
 }
 
-// explain returns the error of a call, or that of a move if there was one during the call. The caller would otherwise
-// blame a missing file.
+// explain returns the error of a call, or that of a move if there was one during the call. The
+// caller would otherwise blame a missing file.
 func (f *FS) explain(err error) error {
 	if err == nil {
 		return nil

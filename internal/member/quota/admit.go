@@ -28,8 +28,9 @@ type Request struct {
 	refused error // by the latest call of reserveAll
 }
 
-// Admit sets Err in each request for which the quota or the disk has no room, and reserves the space for the others. It
-// skips requests that have an Err already. It may wait for operations in progress, and has no reservation while it waits.
+// Admit sets Err in each request for which the quota or the disk has no room, and reserves the
+// space for the others. It skips requests that have an Err already. It may wait for operations in
+// progress, and has no reservation while it waits.
 func (q *Quota) Admit(ctx context.Context, batch []Request) Reservation {
 	q.refuseGrowth(batch)
 	if !q.budget.tight.Load() {
@@ -108,7 +109,8 @@ func (q *Quota) Release(c Reservation) {
 	}
 }
 
-// MayExpire reports whether the disk has room to delete the keys of a lease that a TTL has created. It does not block.
+// MayExpire reports whether the disk has room to delete the keys of a lease that a TTL has created.
+// It does not block.
 func (q *Quota) MayExpire(keys, keyBytes uint64) bool {
 	if !q.budget.tight.Load() {
 		return true

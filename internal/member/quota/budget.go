@@ -27,8 +27,9 @@ type need struct {
 	grows   bool  // the operation does not only delete
 }
 
-// budget compares reservations with the latest measurement of the disk. That measurement does not show the operations that were in
-// progress, or that came later, and a fast writer could fill a small disk before the next one.
+// budget compares reservations with the latest measurement of the disk. That measurement does not
+// show the operations that were in progress, or that came later, and a fast writer could fill a
+// small disk before the next one.
 type budget struct {
 	tight atomic.Bool // otherwise, nothing needs a reservation
 
@@ -36,11 +37,12 @@ type budget struct {
 	disk     datadir.Supply
 	peers    int64 // how many other members may be accepting as much as this one
 	reserved int64 // these three count bytes since Open
-	// released is the part of reserved whose operations have ended, and seen the part of that which disk shows.
+	// released is the part of reserved whose operations have ended, and seen the part of that which
+	// disk shows.
 	released, seen int64
 	changed        chan struct{} // closed by the next measurement; nil if no caller waits
-	// deep is what deletions have taken beyond the first quarter of the reserve. It comes back once the history has
-	// been compacted up to deepUntil.
+	// deep is what deletions have taken beyond the first quarter of the reserve. It comes back once
+	// the history has been compacted up to deepUntil.
 	deep      int64
 	deepUntil kv.Revision
 
@@ -73,8 +75,9 @@ func (b *budget) measured(disk datadir.Supply, released int64, peers int) {
 	}
 }
 
-// reserveAll reserves the needs of a batch that has waited since began, and marks the requests that have no room. If one of them
-// has to wait, it reserves nothing and returns what to wait for. Batches that kept a part could wait for each other for ever.
+// reserveAll reserves the needs of a batch that has waited since began, and marks the requests that
+// have no room. If one of them has to wait, it reserves nothing and returns what to wait for.
+// Batches that kept a part could wait for each other for ever.
 func (b *budget) reserveAll(batch []Request, began time.Time, follows func() bool) (_ Reservation, retry <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -112,8 +115,8 @@ func (b *budget) tryLocked(c *Reservation, n need, follows func() bool) (retry <
 	return retry, nil
 }
 
-// reserveLocked adds n to c if it fits. If it does not, but might after the next measurement, it returns a channel that is
-// closed then.
+// reserveLocked adds n to c if it fits. If it does not, but might after the next measurement, it
+// returns a channel that is closed then.
 func (b *budget) reserveLocked(c *Reservation, n need) (ok bool, retry <-chan struct{}) {
 	fits, deep := b.fits(b.disk.Free-c.bytes-(1+b.peers)*(b.reserved-b.seen-c.bytes), n.bytes, !n.grows)
 	onPeers, onPeersLater := b.limit.fits(c, n)
@@ -130,8 +133,8 @@ func (b *budget) reserveLocked(c *Reservation, n need) (ok bool, retry <-chan st
 	return false, b.nextMeasurementLocked()
 }
 
-// reserveBeyondLocked is like reserveLocked, for a write that only the leader may refuse. It limits how much is in progress until the leader's
-// answer is known.
+// reserveBeyondLocked is like reserveLocked, for a write that only the leader may refuse. It limits
+// how much is in progress until the leader's answer is known.
 func (b *budget) reserveBeyondLocked(c *Reservation, n need) (ok bool, retry <-chan struct{}) {
 	if onPeers, _ := b.limit.fits(c, n); !onPeers || b.reserved-b.released-c.bytes > margin.Step(b.disk.Total) {
 		return false, b.nextMeasurementLocked()
@@ -159,9 +162,10 @@ func (b *budget) outdated() bool {
 	return b.changed != nil && b.released > b.seen
 }
 
-// fits applies the rule. A write must begin above the reserve, and any operation may end in its first quarter. Beyond that,
-// deletions may take half of what is left, because freeing their space takes copies. The half does not depend on the reserve,
-// since other programs may have taken most of that.
+// fits applies the rule. A write must begin above the reserve, and any operation may end in its
+// first quarter. Beyond that, deletions may take half of what is left, because freeing their space
+// takes copies. The half does not depend on the reserve, since other programs may have taken most
+// of that.
 func (b *budget) fits(free, bytes int64, deletes bool) (fits, deep bool) {
 	switch reserve := b.disk.Reserve; {
 	case b.disk.Total == 0: // the size is unknown, and only the peers' limit applies

@@ -27,7 +27,8 @@ func TestWhatFits(t *testing.T) {
 	}
 }
 
-// TestClaimCountsUntilMeasured checks that a write is neither missed nor refused because of an estimate.
+// TestClaimCountsUntilMeasured checks that a write is neither missed nor refused because of an
+// estimate.
 func TestClaimCountsUntilMeasured(t *testing.T) {
 	var b budget
 	var first Reservation

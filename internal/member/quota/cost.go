@@ -16,11 +16,13 @@ import (
 // This file finds out how much disk space an operation needs.
 
 const (
-	// A change writes its key up to four times, in rows and in the log, and its value twice. rowBytes is what the rows add after compression.
+	// A change writes its key up to four times, in rows and in the log, and its value twice.
+	// rowBytes is what the rows add after compression.
 	keyCopies, valueCopies, rowBytes = 4, 2, 32
 	// mostDeleted is the cost of the largest deletion that the format allows.
 	mostDeleted = keyCopies*txnlimit.RangeBytes + rowBytes*txnlimit.RangeKeys
-	// pageKeys is how many keys are read at a time. An operation that deletes more takes turns with others.
+	// pageKeys is how many keys are read at a time. An operation that deletes more takes turns with
+	// others.
 	pageKeys = 2000
 )
 
@@ -28,7 +30,8 @@ func changeBytes(key, value int) int64 { return int64(keyCopies*key + valueCopie
 
 func deletionOf(bytes int64) need { return need{bytes: bytes, deleted: bytes} }
 
-// cost estimates what op writes. It is zero for operations that are never refused. It fails only if ctx or limit is done.
+// cost estimates what op writes. It is zero for operations that are never refused. It fails only if
+// ctx or limit is done.
 func (q *Quota) cost(ctx, limit context.Context, op *command.Op) (n need, err error) {
 	scarce := q.DiskFull() || q.budget.limit.active.Load()
 	var unread []kv.Range

@@ -34,8 +34,9 @@ func (q *Quota) Scarce() bool {
 	return q.DiskFull()
 }
 
-// MayKeepAlive reports whether the disks have room to log keep-alives of keys with a TTL. Only a compaction frees the rows that those
-// replace, and it may lack room itself. So they leave enough for flushes, deletions and small compactions. It does not block.
+// MayKeepAlive reports whether the disks have room to log keep-alives of keys with a TTL. Only a
+// compaction frees the rows that those replace, and it may lack room itself. So they leave enough
+// for flushes, deletions and small compactions. It does not block.
 func (q *Quota) MayKeepAlive() bool {
 	b := &q.budget
 	if !b.tight.Load() {
@@ -125,7 +126,8 @@ func (q *Quota) peers() int {
 	return max(0, len(q.cfg.Node.Configuration().Servers)-1)
 }
 
-// Applied counts the bytes of entries, and has the disk measured early if they are many. It does not block.
+// Applied counts the bytes of entries, and has the disk measured early if they are many. It does
+// not block.
 func (q *Quota) Applied(bytes int) {
 	if q.budget.tight.Load() && q.applied.Add(int64(bytes)) > q.step.Load()/4 {
 		wait.Wake(q.remeasure)

@@ -7,7 +7,8 @@ import (
 	"github.com/replkv/replkv/internal/member/tracker"
 )
 
-// TrimLog shortens the log whenever the disk is nearly full, or soon will be, until the member stops.
+// TrimLog shortens the log whenever the disk is nearly full, or soon will be, until the member
+// stops.
 func (q *Quota) TrimLog() {
 	const notTrimmed = "could not free the space of the log"
 	q.trimming.Run(q.cfg.Ctx, func() {

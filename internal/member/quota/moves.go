@@ -8,11 +8,13 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// A move may give a key a value of up to movedBytes, and a name that is longer by as much as movedKeyBytes.
+// A move may give a key a value of up to movedBytes, and a name that is longer by as much as
+// movedKeyBytes.
 const movedBytes, movedKeyBytes = 256, 64
 
-// moves reports whether a transaction puts only small keys that replace others. A queue does that to work off its backlog,
-// which is what frees the space. A branch may have one put, and must begin by deleting a key whose revision is a condition.
+// moves reports whether a transaction puts only small keys that replace others. A queue does that
+// to work off its backlog, which is what frees the space. A branch may have one put, and must begin
+// by deleting a key whose revision is a condition.
 func moves(t *kv.Txn) bool {
 	if otherwise := (command.Op{Kind: command.Txn, Txn: &kv.Txn{Then: t.Else}}); otherwise.Grows() {
 		return false

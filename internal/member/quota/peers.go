@@ -13,9 +13,10 @@ import (
 	"github.com/replkv/replkv/internal/member/datadir"
 )
 
-// This file lets a deletion respect the disks of the other members, because every member has to apply it. Even equal disks
-// differ for a while, for example during a backup. A follower that is low on space tells the leader how many bytes of
-// deletions it has room for. The leader answers each member with the least that it has heard of. See margin.Exchange.
+// This file lets a deletion respect the disks of the other members, because every member has to
+// apply it. Even equal disks differ for a while, for example during a backup. A follower that is
+// low on space tells the leader how many bytes of deletions it has room for. The leader answers
+// each member with the least that it has heard of. See margin.Exchange.
 
 // largestDeletion is more than one operation can write by deleting keys.
 const largestDeletion = 128 << 20
@@ -23,14 +24,17 @@ const largestDeletion = 128 << 20
 // noRoom is the report of a member that has no room at all.
 const noRoom = 1
 
-// uselessRoom is the report below which deletions cannot save a member, because its collector has too little space to work.
+// uselessRoom is the report below which deletions cannot save a member, because its collector has
+// too little space to work.
 const uselessRoom = margin.Last / 8
 
-// recoversWithin is how long deletions wait for such a member. Its space comes back by itself when a backup or a transfer ends.
+// recoversWithin is how long deletions wait for such a member. Its space comes back by itself when
+// a backup or a transfer ends.
 const recoversWithin = 10 * time.Minute
 
-// deletionRoom returns what a member reports, or 0 if it has plenty of space. Deletions may take half of what is free above
-// a quarter of the reserve. If other programs have taken more than that, they still get a little.
+// deletionRoom returns what a member reports, or 0 if it has plenty of space. Deletions may take
+// half of what is free above a quarter of the reserve. If other programs have taken more than that,
+// they still get a little.
 func deletionRoom(disk datadir.Supply) uint64 {
 	if disk.Total == 0 || disk.Free >= max(2*disk.Reserve, largestDeletion) {
 		return 0
@@ -126,12 +130,13 @@ func (q *Quota) gatherRooms() {
 	q.HearLeastRoom(least)
 }
 
-// leastRoom returns the room that deletions must respect, or 0. rooms has the report of each voter, which may be empty. Of those without
-// a report, absent do not answer. They are a part of every minority, because the quorum must do without them too.
+// leastRoom returns the room that deletions must respect, or 0. rooms has the report of each voter,
+// which may be empty. Of those without a report, absent do not answer. They are a part of every
+// minority, because the quorum must do without them too.
 //
-// A minority counts only if the leader is full, or a majority is low on space. Otherwise writes go on without regard to it,
-// and it would hold up the expiry of keys for nothing. A hopeless minority never counts, because the others could
-// then not free their own disks.
+// A minority counts only if the leader is full, or a majority is low on space. Otherwise writes go
+// on without regard to it, and it would hold up the expiry of keys for nothing. A hopeless minority
+// never counts, because the others could then not free their own disks.
 func leastRoom(rooms []report, absent int, leaderIsFull bool) uint64 {
 	low := slices.DeleteFunc(slices.Clone(rooms), func(r report) bool { return r.room == 0 })
 	slices.SortFunc(low, func(a, b report) int { return cmp.Compare(a.room, b.room) })
@@ -147,18 +152,20 @@ func leastRoom(rooms []report, absent int, leaderIsFull bool) uint64 {
 	return 0
 }
 
-// peerLimit is the part of a budget that limits deletions to the room of the other members. The budget's mutex protects it.
+// peerLimit is the part of a budget that limits deletions to the room of the other members. The
+// budget's mutex protects it.
 type peerLimit struct {
 	active atomic.Bool
 	room   int64
 	heard  time.Time
-	// recent has the bytes of the deletions in the current and the previous period, which room may not show yet.
+	// recent has the bytes of the deletions in the current and the previous period, which room may
+	// not show yet.
 	recent [2]int64
 	period time.Time // when the current one began
 }
 
-// fits reports whether the deletions of n fit now, and whether they will once the reports show the recent ones. No report
-// shows those of c, which have not been sent.
+// fits reports whether the deletions of n fit now, and whether they will once the reports show the
+// recent ones. No report shows those of c, which have not been sent.
 func (l *peerLimit) fits(c *Reservation, n need) (now, later bool) {
 	if !l.active.Load() || n.deleted == 0 {
 		return true, true
@@ -167,8 +174,8 @@ func (l *peerLimit) fits(c *Reservation, n need) (now, later bool) {
 	return later && n.deleted <= l.room-l.recent[0]-l.recent[1], later
 }
 
-// peersRefuseLocked reports whether the other members have no room for the deletions of n. Once c has waited for long, they must fit
-// at once, because smaller ones could overtake them for ever.
+// peersRefuseLocked reports whether the other members have no room for the deletions of n. Once c
+// has waited for long, they must fit at once, because smaller ones could overtake them for ever.
 func (b *budget) peersRefuseLocked(c *Reservation, n need, at time.Time) bool {
 	now, later := b.limit.fits(c, n)
 	return !later || (!now && !c.waits.IsZero() && at.Sub(c.waits) >= wordLasts)
@@ -186,7 +193,8 @@ func (b *budget) hearPeers(room int64, now time.Time) {
 	b.tight.Store(true)
 }
 
-// agePeers begins a new period if that is due, and ends the limit once no member has been reported as low on space for a while.
+// agePeers begins a new period if that is due, and ends the limit once no member has been reported
+// as low on space for a while.
 func (b *budget) agePeers(now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

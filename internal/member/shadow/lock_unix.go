@@ -9,7 +9,8 @@ import (
 	"syscall"
 )
 
-// Lock takes a lock that conflicts only with a store's. It needs no right to write, and belongs to the open file, so each reader has its own.
+// Lock takes a lock that conflicts only with a store's. It needs no right to write, and belongs to
+// the open file, so each reader has its own.
 func (sharing) Lock(name string) (io.Closer, error) {
 	f, err := os.Open(name)
 	if err != nil {

@@ -14,8 +14,9 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// Open returns a file system that has the files that base has in dir, and that keeps all changes in memory. It writes
-// nothing to dir. Until the lock is closed, no store can open dir, but other shadows can.
+// Open returns a file system that has the files that base has in dir, and that keeps all changes in
+// memory. It writes nothing to dir. Until the lock is closed, no store can open dir, but other
+// shadows can.
 func Open(base vfs.FS, dir string) (_ vfs.FS, lock io.Closer, err error) {
 	locker := base
 	if base == disk.Default {
@@ -42,15 +43,16 @@ func Is(fs vfs.FS) bool {
 // sharing takes a shared lock where the system has one. Elsewhere it also excludes other readers.
 type sharing struct{ vfs.FS }
 
-// shadow has a stub in memory for each real file, with the mark and the real path. So listing, linking, renaming and
-// removing need no code here.
+// shadow has a stub in memory for each real file, with the mark and the real path. So listing,
+// linking, renaming and removing need no code here.
 type shadow struct {
 	vfs.FS
 	base vfs.FS
 	mark string
 }
 
-// WritesToMemory makes a state on this file system leave its files as they are. Rewriting them would copy them into memory.
+// WritesToMemory makes a state on this file system leave its files as they are. Rewriting them
+// would copy them into memory.
 func (shadow) WritesToMemory() {}
 
 const maxStubBytes = 8 << 10

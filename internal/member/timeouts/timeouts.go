@@ -1,5 +1,5 @@
-// Package timeouts lists every time that is a multiple of Config.ElectionTimeout, with its reason. A single request
-// between members gets one timeout, and is not listed.
+// Package timeouts lists every time that is a multiple of Config.ElectionTimeout, with its reason.
+// A single request between members gets one timeout, and is not listed.
 package timeouts
 
 import "time"
@@ -12,7 +12,8 @@ func (m Multiple) Of(electionTimeout time.Duration) time.Duration {
 	return time.Duration(float64(m) * float64(electionTimeout))
 }
 
-// How often a member looks again. Each look is cheap, and the pause is short beside what it waits for.
+// How often a member looks again. Each look is cheap, and the pause is short beside what it waits
+// for.
 const (
 	PollMemory  Multiple = 1.0 / 100 // at its own memory, within a change of the members or the format
 	PollWaiting Multiple = 1.0 / 20  // while a call or a campaign waits
@@ -50,8 +51,8 @@ const (
 // Votes.
 const (
 	Gone Multiple = 3 // several heartbeats and one new connection have failed, so the member is not running
-	// MaxLag is how old the newest data of a member may be while it keeps up. The leader measures that with up to twice the
-	// real lag, and a pause of one timeout is no fault.
+	// MaxLag is how old the newest data of a member may be while it keeps up. The leader measures
+	// that with up to twice the real lag, and a pause of one timeout is no fault.
 	MaxLag     Multiple = 2
 	Steady     Multiple = 2  // before a promotion: a member that keeps up only for a moment would stall commits
 	OldLeader  Multiple = 3  // Steady, and a round: a leader of format 3 has filled a vacancy by then
@@ -76,15 +77,18 @@ const (
 	TieBreak      Multiple = 1.0 / 2 // for the first of two candidates to repeat its request and ask for votes; it may be unable to win
 	SlowLeader    Multiple = 1.0 / 8 // the least delay of writes that counts as a fault
 	SlowWrite     Multiple = 1.0 / 4 // a write to the log that predicts the next one
-	// Distrust is how long a fault must last: longer than a pause that heartbeats survive. It doubles with each leader that
-	// is replaced in a row, because the fault may not be the leaders'.
+	// Distrust is how long a fault must last: longer than a pause that heartbeats survive. It
+	// doubles with each leader that is replaced in a row, because the fault may not be the
+	// leaders'.
 	Distrust Multiple = 3
 	Trust    Multiple = 10 // a leader that works this long ends the doubling
 	Refuse   Multiple = 5  // a leader's requests are refused until an election can have taken place
-	// CheckLinksAfter and CheckLinksWithin time the test of the other followers. Their sum must not exceed Distrust.
+	// CheckLinksAfter and CheckLinksWithin time the test of the other followers. Their sum must not
+	// exceed Distrust.
 	CheckLinksAfter, CheckLinksWithin Multiple = 1, 2
-	// A replaced leader gets pre-votes only after CampaignDelay, for each time that it was replaced, up to
-	// LongestCampaignDelay. It must stay electable, because it may later have the only complete log.
+	// A replaced leader gets pre-votes only after CampaignDelay, for each time that it was
+	// replaced, up to LongestCampaignDelay. It must stay electable, because it may later have the
+	// only complete log.
 	CampaignDelay, LongestCampaignDelay Multiple = 4, 12
 	Probation                           Multiple = 600 // that delay applies for longer than most faults take to return
 	StuckTransfer                       Multiple = 10  // a transfer takes one timeout, unless raft has lost track of it

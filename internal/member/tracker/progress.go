@@ -6,8 +6,8 @@ import (
 	"github.com/replkv/replkv/internal/member/timeouts"
 )
 
-// progress is how well a follower keeps up with this leader. Only a leader knows it. The lag is a time, because a number of entries means
-// something else at each rate of writes.
+// progress is how well a follower keeps up with this leader. Only a leader knows it. The lag is a
+// time, because a number of entries means something else at each rate of writes.
 type progress struct {
 	Matched  uint64    // the index of the newest entry that it is known to have
 	Followed time.Time // when it last accepted an append, or this member began to lead
@@ -15,7 +15,8 @@ type progress struct {
 	// The leader's log ended at target at the time aimed.
 	target uint64
 	aimed  time.Time
-	// caughtUp is since when it has kept up without a break, or zero. steady is when that had last lasted timeouts.Steady.
+	// caughtUp is since when it has kept up without a break, or zero. steady is when that had last
+	// lasted timeouts.Steady.
 	caughtUp, steady time.Time
 	// Full is true if it has refused the latest append or snapshot for lack of space.
 	Full bool
@@ -45,7 +46,8 @@ func (p *progress) advance(matched, last uint64, now time.Time, timeout time.Dur
 	}
 }
 
-// interrupt notes that a request has failed. The follower must then reach the leader's present log again.
+// interrupt notes that a request has failed. The follower must then reach the leader's present log
+// again.
 func (p *progress) interrupt() {
 	*p = progress{Matched: p.Matched, Followed: p.Followed, steady: p.steady}
 }

@@ -12,20 +12,24 @@ import (
 )
 
 const (
-	// warnEvery is the least time between two warnings about a peer whose requests fail now and then.
+	// warnEvery is the least time between two warnings about a peer whose requests fail now and
+	// then.
 	warnEvery = 10 * time.Second
-	// startTime is how long a peer may take to start, or to restart after a Shutdown, before it gets a warning.
+	// startTime is how long a peer may take to start, or to restart after a Shutdown, before it
+	// gets a warning.
 	startTime = time.Minute
 	// mostSurprises is how many short, unannounced absences within startTime get no warning.
 	mostSurprises = 3
 )
 
-// NoVote begins the error with which a member refuses a vote before it has caught up. A candidate gets that error only as text.
+// NoVote begins the error with which a member refuses a vote before it has caught up. A candidate
+// gets that error only as text.
 const NoVote = "no vote from"
 
 // reachLog is what the log has said about whether a peer can be reached.
 type reachLog struct {
-	// absence is when the present absence has begun, and excused is until when it gets no warning. Both are zero once the peer has answered.
+	// absence is when the present absence has begun, and excused is until when it gets no warning.
+	// Both are zero once the peer has answered.
 	absence, excused time.Time
 	// surprises counts the unannounced absences since firstSurprise.
 	surprises     int
@@ -35,8 +39,8 @@ type reachLog struct {
 	warnedAt time.Time
 }
 
-// logReach logs a change in whether a peer can be reached. An absent peer gets a warning once its excuse has run out, and
-// any other failure gets a warning immediately.
+// logReach logs a change in whether a peer can be reached. An absent peer gets a warning once its
+// excuse has run out, and any other failure gets a warning immediately.
 func (n *Table) logReach(id string, x *Peer) {
 	l, now := &x.logged, time.Now()
 	switch {
@@ -52,7 +56,8 @@ func (n *Table) logReach(id string, x *Peer) {
 		return
 	}
 	absent := isAbsence(x.Err)
-	// A follower may not call a peer between two of its restarts. A call from that peer shows that the earlier absence has ended.
+	// A follower may not call a peer between two of its restarts. A call from that peer shows that
+	// the earlier absence has ended.
 	if absent && (l.absence.IsZero() || (x.Stopping && x.Called.After(l.absence))) {
 		l.absence, l.excused = now, now.Add(n.excuse(x))
 		if l.excused.After(now) {
@@ -65,8 +70,9 @@ func (n *Table) logReach(id string, x *Peer) {
 	}
 }
 
-// excuse returns how long a new absence may last without a warning. A peer that has announced its stop, or has never answered, is in
-// a rollout or a first start. Any other peer gets a moment, because its announcement may not have reached this member, unless it keeps failing.
+// excuse returns how long a new absence may last without a warning. A peer that has announced its
+// stop, or has never answered, is in a rollout or a first start. Any other peer gets a moment,
+// because its announcement may not have reached this member, unless it keeps failing.
 func (n *Table) excuse(x *Peer) time.Duration {
 	if x.Stopping || x.Contact.IsZero() {
 		return startTime
@@ -82,7 +88,8 @@ func (n *Table) excuse(x *Peer) time.Duration {
 	return 2 * n.timeout
 }
 
-// isAbsence reports whether err is what a peer causes that is not running, or not ready. A refusal, such as that of a wrong secret, is not.
+// isAbsence reports whether err is what a peer causes that is not running, or not ready. A refusal,
+// such as that of a wrong secret, is not.
 func isAbsence(err error) bool {
 	if kind := dial.ReasonOf(err).Kind; kind != dial.Other && kind != dial.NoAnswer && kind != dial.Closed {
 		return false

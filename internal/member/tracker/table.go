@@ -1,5 +1,5 @@
-// Package tracker records what this member knows about the others. thresholds.go names each sense in which a peer is down
-// or behind.
+// Package tracker records what this member knows about the others. thresholds.go names each sense
+// in which a peer is down or behind.
 package tracker
 
 import (
@@ -45,12 +45,14 @@ type Peer struct {
 	Contact time.Time         // when it last responded
 	Called  time.Time         // when it last called this member since requests to it have begun to fail
 	Release transport.Release // zero if it has not been heard from
-	// Condition is what it has last reported. The grade is 0, which permits everything, if there is no report.
+	// Condition is what it has last reported. The grade is 0, which permits everything, if there is
+	// no report.
 	Condition condition.Condition
 	Stopping  bool // its latest start has said that it is stopping
 	progress
 	failing time.Time // since when all requests have failed, or zero
-	// start is that of the latest process that was accepted. twin is one that was refused beside it, since twinSince.
+	// start is that of the latest process that was accepted. twin is one that was refused beside
+	// it, since twinSince.
 	start, twin command.Start
 	twinSince   time.Time
 	listed      time.Time // when this member first saw it in the table of members
@@ -247,8 +249,8 @@ func (n *Table) NotReached() (text string, cause error) {
 	return strings.Join(parts, "; "), cause
 }
 
-// Arrives records a start of a member, unless it is refused. known is the start in the state, and led is when this member
-// last heard from that member as its leader.
+// Arrives records a start of a member, unless it is refused. known is the start in the state, and
+// led is when this member last heard from that member as its leader.
 func (n *Table) Arrives(id transport.Identity, start, known command.Start, led time.Time, timeout time.Duration) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -9,18 +9,20 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file bounds the memory of the watchers that are behind. None of them waits for room. A new page takes it from the
-// pages that have been left alone for longest, whose watchers read those changes again when they need them.
+// This file bounds the memory of the watchers that are behind. None of them waits for room. A new
+// page takes it from the pages that have been left alone for longest, whose watchers read those
+// changes again when they need them.
 
-// mostReads is how many watchers read the history at a time. A watcher holds its slot only while it reads, and never while
-// it delivers.
+// mostReads is how many watchers read the history at a time. A watcher holds its slot only while it
+// reads, and never while it delivers.
 const mostReads = 16
 
 // page is a part of the history that a watcher has read for itself.
 type page struct {
 	through, newest kv.Revision // see store.ChangesPage
 
-	// current is the change to deliver, which is never dropped. It has no events at the end of the page.
+	// current is the change to deliver, which is never dropped. It has no events at the end of the
+	// page.
 	current kv.Change
 	loan    *loan // for current; may be nil
 	lends   bool  // whether the watcher may share changes with others

@@ -10,7 +10,8 @@ import (
 // leastLent is the size from which a change is worth sharing.
 const leastLent = 2 << 10
 
-// loans lets the watchers that are behind keep one copy of a large change while they deliver it, as attached watchers do.
+// loans lets the watchers that are behind keep one copy of a large change while they deliver it, as
+// attached watchers do.
 type loans struct {
 	mu sync.Mutex // protects the map, and the users of its loans
 	of map[loanKey]*loan
@@ -29,8 +30,8 @@ type loan struct {
 	users  int
 }
 
-// take replaces the events of c with equal ones that another watcher is delivering, or else offers them to the others.
-// The caller must pass the result to end.
+// take replaces the events of c with equal ones that another watcher is delivering, or else offers
+// them to the others. The caller must pass the result to end.
 func (l *loans) take(c *kv.Change) *loan {
 	size := sizeOf(c)
 	if size < leastLent {

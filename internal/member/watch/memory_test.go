@@ -37,8 +37,8 @@ func (s *counted) Changes(q store.ChangesQuery) (store.ChangesPage, error) {
 	return page, err
 }
 
-// crowd starts watchers after a revision that need a second for each change, and checks that each gets all changes up
-// to last. It returns when all have their first.
+// crowd starts watchers after a revision that need a second for each change, and checks that each
+// gets all changes up to last. It returns when all have their first.
 func crowd(t *testing.T, ctx context.Context, hub *Hub, n int, o Options, last kv.Revision) *sync.WaitGroup {
 	var all sync.WaitGroup
 	for range n {
@@ -61,8 +61,8 @@ func crowd(t *testing.T, ctx context.Context, hub *Hub, n int, o Options, last k
 	return &all
 }
 
-// TestMemoryOfWatchersBehind resumes many slow watchers. Beyond the limit for all pages, each may only cost its goroutine
-// and bookkeeping.
+// TestMemoryOfWatchersBehind resumes many slow watchers. Beyond the limit for all pages, each may
+// only cost its goroutine and bookkeeping.
 func TestMemoryOfWatchersBehind(t *testing.T) {
 	sweep.Alone(t, "measures the heap of the whole process")
 	const watchers, limit, each = 300, 1 << 20, 6 << 10
@@ -101,8 +101,9 @@ func TestMemoryOfWatchersBehind(t *testing.T) {
 	}
 }
 
-// TestCostOfDroppedPages lets slow watchers take each other's room all the time. They must miss nothing, and must not
-// read a whole page for each change. A watcher that reads promptly must not notice them.
+// TestCostOfDroppedPages lets slow watchers take each other's room all the time. They must miss
+// nothing, and must not read a whole page for each change. A watcher that reads promptly must not
+// notice them.
 func TestCostOfDroppedPages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const watchers, changes = 40, 200
@@ -131,7 +132,8 @@ func TestCostOfDroppedPages(t *testing.T) {
 	})
 }
 
-// TestLendsOnlyEqualChanges gives the same revision to two watchers whose events have the same size, but differ.
+// TestLendsOnlyEqualChanges gives the same revision to two watchers whose events have the same
+// size, but differ.
 func TestLendsOnlyEqualChanges(t *testing.T) {
 	var l loans
 	change := func(fill string) kv.Change {

@@ -19,7 +19,8 @@ func (s afterRead) Changes(q store.ChangesQuery) (store.ChangesPage, error) {
 	return s.Source.Changes(q)
 }
 
-// A report must not be older than its request, even if that arrives while the watcher reads the history.
+// A report must not be older than its request, even if that arrives while the watcher reads the
+// history.
 func TestProgressCoversItsRequest(t *testing.T) {
 	w := newWorld(t, Limits{})
 	ctx, cancel := context.WithCancel(t.Context())

@@ -46,8 +46,8 @@ func sizeOf(c *kv.Change) (n int64) {
 // fewEvents is the size up to which scanning a change is cheaper than sorting it.
 const fewEvents = 16
 
-// find returns the positions of the events of one kind in r, sorted by key. The first call sorts the
-// events for all watchers.
+// find returns the positions of the events of one kind in r, sorted by key. The first call sorts
+// the events for all watchers.
 func (s *shared) find(kind kv.EventKind, r kv.Range) []int32 {
 	compare := func(at int32, kind kv.EventKind, key string) int {
 		e := &s.Events[at]
@@ -68,8 +68,8 @@ func (s *shared) find(kind kv.EventKind, r kv.Range) []int32 {
 	})]
 }
 
-// candidates returns the events among which a watcher finds its own, in their original order. Unless
-// the change is small, their number follows the number of events that the watcher wants.
+// candidates returns the events among which a watcher finds its own, in their original order.
+// Unless the change is small, their number follows the number of events that the watcher wants.
 func (s *shared) candidates(o *Options) []kv.Event {
 	if len(s.Events) <= fewEvents {
 		return s.Events

@@ -13,8 +13,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// TestLargeRevision changes the keys of many watchers in one transaction. Each watcher must receive its
-// events in the order of the transaction, without looking at those of the others.
+// TestLargeRevision changes the keys of many watchers in one transaction. Each watcher must receive
+// its events in the order of the transaction, without looking at those of the others.
 func TestLargeRevision(t *testing.T) {
 	sweep.Heavy(t)
 	const groups = 300
@@ -64,7 +64,8 @@ func TestLargeRevision(t *testing.T) {
 	}
 }
 
-// TestAudience checks that an event visits only the watchers that want it, while watchers of one key leave.
+// TestAudience checks that an event visits only the watchers that want it, while watchers of one
+// key leave.
 func TestAudience(t *testing.T) {
 	var a audience
 	var all []*Watcher

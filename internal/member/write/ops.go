@@ -19,7 +19,8 @@ const (
 	MostValueBytes = 3 << 20
 )
 
-// Limits are those of one member's Config. They apply to the writes that arrive there. Apply has its own.
+// Limits are those of one member's Config. They apply to the writes that arrive there. Apply has
+// its own.
 type Limits struct{ KeyBytes, ValueBytes, TxnOps int }
 
 // BatchBytes limits the size of the batches that this member encodes. It leaves room for the
@@ -143,7 +144,8 @@ func Grant(id kv.LeaseID, ttl time.Duration) command.Op {
 	return command.Op{Kind: command.Grant, Lease: uint64(id), TTL: command.Millis(ttl)}
 }
 
-// Recreate returns the operation that creates a lease like that of kv.TTL, with only a part of its time left.
+// Recreate returns the operation that creates a lease like that of kv.TTL, with only a part of its
+// time left.
 func Recreate(id kv.LeaseID, ttl, remaining time.Duration) command.Op {
 	return command.Op{Kind: command.Recreate, Lease: uint64(id), TTL: command.Millis(ttl), Remaining: command.Millis(remaining)}
 }

@@ -47,8 +47,8 @@ func (w *Writer) statusError(name string, txn *kv.Txn, res *command.OpResult) er
 	return w.cfg.Calls.Wrap(name, kv.OutcomeUnknown, fmt.Errorf("unexpected status %d", res.Status))
 }
 
-// tooManyLeases returns the error at the limit of leases. A call other than Grant was applied below format 5, even if the
-// format has been raised since.
+// tooManyLeases returns the error at the limit of leases. A call other than Grant was applied below
+// format 5, even if the format has been raised since.
 func tooManyLeases(name string, format kv.Format) error {
 	if format >= command.Format5 && name == "Grant" {
 		return fmt.Errorf("%w: there are too many leases from Grant; the limit is %d", kv.ErrOverloaded, store.MaxLeases+store.MaxLeases/16)
@@ -111,7 +111,8 @@ func (w *Writer) Compacted(ctx context.Context, rev kv.Revision, err error) erro
 		audit.Write(ctx, w.cfg.Logger, audit.Admin, "history compacted", "revision", rev)
 	}
 	if errors.Is(err, kv.ErrCompacted) {
-		// If this member has not applied the earlier compaction yet, its state contains a lower revision.
+		// If this member has not applied the earlier compaction yet, its state contains a lower
+		// revision.
 		err = w.cfg.Calls.Wrap("Compact", kv.OutcomeNotDone, &kv.CompactedError{Revision: rev, Compacted: max(rev, w.cfg.Dir.State.State().Compacted)})
 	}
 	return err

@@ -15,7 +15,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// TestLeasesAreLimited checks that a Grant above the limit fails with a retryable error that states the limit.
+// TestLeasesAreLimited checks that a Grant above the limit fails with a retryable error that states
+// the limit.
 func TestLeasesAreLimited(t *testing.T) {
 	w := New(Config{Calls: call.New(t.Context(), time.Second, true, nil), Group: groupAt{format: command.Format4}})
 	err := w.statusError("Grant", nil, &command.OpResult{Status: command.Full})
@@ -75,7 +76,8 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-// TestKindWithoutARow checks that such an operation never reaches the log, where it would stop every member.
+// TestKindWithoutARow checks that such an operation never reaches the log, where it would stop
+// every member.
 func TestKindWithoutARow(t *testing.T) {
 	const unknown = 200
 	l := Limits{KeyBytes: 10, ValueBytes: 10, TxnOps: 10}

@@ -9,7 +9,8 @@ import (
 	"github.com/replkv/replkv/internal/base/secret"
 )
 
-// A credential counts as in use for a little more than a day, so that the alert for a daily job stays on.
+// A credential counts as in use for a little more than a day, so that the alert for a daily job
+// stays on.
 const warnEvery, inUseFor = 24 * time.Hour, 25 * time.Hour
 
 // expiring tracks the credentials that are used in the last tenth of their life.

@@ -12,8 +12,9 @@ import (
 	"github.com/replkv/replkv/internal/base/secret"
 )
 
-// readNames reads a file of names, which commas, spaces or line ends separate. A # begins a comment. After
-// an error in one line, it still returns the other names. Errors do not quote the file, which may be a secret by mistake.
+// readNames reads a file of names, which commas, spaces or line ends separate. A # begins a
+// comment. After an error in one line, it still returns the other names. Errors do not quote the
+// file, which may be a secret by mistake.
 func readNames(file string) (names []string, err error) {
 	if info, err := os.Stat(input.File(file)); err == nil && !info.Mode().IsRegular() {
 		return nil, fmt.Errorf("%s is not a regular file", file)
@@ -35,8 +36,9 @@ func readNames(file string) (names []string, err error) {
 	return names, err
 }
 
-// Reread keeps the refused names up to date until ctx is done, and reports the outcome of each attempt. A name is admitted again only
-// after two reads in a row have succeeded without it, because an editor may empty the file for a moment.
+// Reread keeps the refused names up to date until ctx is done, and reports the outcome of each
+// attempt. A name is admitted again only after two reads in a row have succeeded without it,
+// because an editor may empty the file for a moment.
 func (g *Gate) Reread(ctx context.Context, report func(error)) {
 	if g.file == "" {
 		return

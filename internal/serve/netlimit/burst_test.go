@@ -49,7 +49,8 @@ func connectPipe(t *testing.T, l *Listener) (client net.Conn, server *conn, ctx 
 
 var mebibyte = wrapperspb.Bytes(make([]byte, 1<<20))
 
-// sendBurst sends n MiB at 100 MiB/s, and only then completes the requests. It reports the listener's total to seen.
+// sendBurst sends n MiB at 100 MiB/s, and only then completes the requests. It reports the
+// listener's total to seen.
 func sendBurst(t *testing.T, l *Listener, n int, seen func(int64)) func() error {
 	client, server, _ := connectPipe(t, l)
 	go func() {
@@ -93,7 +94,8 @@ func TestBurstsTakeTurns(t *testing.T) {
 	})
 }
 
-// A connection that holds much and goes silent delays only large bursts, and only until it is closed.
+// A connection that holds much and goes silent delays only large bursts, and only until it is
+// closed.
 func TestSilentBurstIsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New(&pipes{}, 10)
@@ -113,7 +115,8 @@ func TestSilentBurstIsClosed(t *testing.T) {
 	})
 }
 
-// Two clients have canceled bursts halfway. The one that has sent more keeps calling, and must not hold up the other.
+// Two clients have canceled bursts halfway. The one that has sent more keeps calling, and must not
+// hold up the other.
 func TestCanceledRequestsHoldNobodyUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New(&pipes{}, 10)
@@ -152,7 +155,8 @@ func TestCanceledRequestsHoldNobodyUp(t *testing.T) {
 	})
 }
 
-// gRPC has dropped a large response, because its call was canceled. Small calls go on beside the next large one.
+// gRPC has dropped a large response, because its call was canceled. Small calls go on beside the
+// next large one.
 func TestDroppedResponseHoldsNoOtherUp(t *testing.T) {
 	large, small := wrapperspb.Bytes(make([]byte, 40<<20)), wrapperspb.Bytes(make([]byte, 2000))
 	for _, callsPerTick := range []int{0, 3} {
@@ -259,7 +263,8 @@ func TestOtherProtocols(t *testing.T) {
 	}
 }
 
-// splitter reads the first bytes of a connection within a deadline, as code does that serves several protocols.
+// splitter reads the first bytes of a connection within a deadline, as code does that serves
+// several protocols.
 type splitter struct{ net.Listener }
 
 func (s splitter) Accept() (net.Conn, error) {
@@ -281,7 +286,8 @@ type replayed struct {
 
 func (r replayed) Read(b []byte) (int, error) { return r.r.Read(b) }
 
-// An earlier interceptor's deadline does not end the call, so the client must still get the handler's response.
+// An earlier interceptor's deadline does not end the call, so the client must still get the
+// handler's response.
 func TestResponseOutlivesShorterContext(t *testing.T) {
 	_, _, ctx := connectPipe(t, New(&pipes{}, 10))
 	ctx, cancel := context.WithCancel(ctx)
@@ -292,7 +298,8 @@ func TestResponseOutlivesShorterContext(t *testing.T) {
 	}
 }
 
-// sendCrowd makes n connections send bursts of 8 MiB, each at 1 MiB in perMiB. It returns the highest total in MiB.
+// sendCrowd makes n connections send bursts of 8 MiB, each at 1 MiB in perMiB. It returns the
+// highest total in MiB.
 func sendCrowd(t *testing.T, n int, perMiB time.Duration) int64 {
 	l := New(&pipes{}, n)
 	peaks := make([]int64, n)

@@ -8,14 +8,15 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// gRPC tells a call only the two net.Addr values of its connection. This file finds the connection by them.
+// gRPC tells a call only the two net.Addr values of its connection. This file finds the connection
+// by them.
 
-// byRemote has one connection for each remote address. With TCP and Unix sockets, each has its own pointer. In-memory
-// connections may all have the same address.
+// byRemote has one connection for each remote address. With TCP and Unix sockets, each has its own
+// pointer. In-memory connections may all have the same address.
 var byRemote sync.Map // net.Addr -> *conn
 
-// linkedAddr is the local address of a connection whose remote address was taken. The others keep the type of theirs,
-// because applications may depend on it.
+// linkedAddr is the local address of a connection whose remote address was taken. The others keep
+// the type of theirs, because applications may depend on it.
 type linkedAddr struct {
 	net.Addr
 	conn *conn
@@ -36,8 +37,8 @@ func (c *conn) LocalAddr() net.Addr {
 	return c.Conn.LocalAddr()
 }
 
-// find returns the connection with these addresses, or nil. An in-memory connection that no Listener has accepted
-// is mistaken for an accepted one with the same remote address.
+// find returns the connection with these addresses, or nil. An in-memory connection that no
+// Listener has accepted is mistaken for an accepted one with the same remote address.
 func find(local, remote net.Addr) *conn {
 	if linked, ok := local.(linkedAddr); ok {
 		return linked.conn

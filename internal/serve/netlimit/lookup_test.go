@@ -28,7 +28,8 @@ type withRemote struct {
 
 func (c withRemote) RemoteAddr() net.Addr { return c.addr }
 
-// All connections of bufconn have the same address, and two networks of memnet hand out the same ones.
+// All connections of bufconn have the same address, and two networks of memnet hand out the same
+// ones.
 func TestConnectionsWithEqualAddresses(t *testing.T) {
 	raw := bufconn.Listen(1)
 	defer raw.Close()

@@ -18,15 +18,17 @@ const (
 	// waits without reporting an error, so the limit must be higher than the number of watches that
 	// a member allows.
 	maxStreams = 20_000
-	// maxHeaderBytes limits the metadata of a call. HPACK lets a client repeat a header with a single
-	// byte, so with gRPC's default of 16 MiB, a few kilobytes could expand to 12 MiB in memory.
+	// maxHeaderBytes limits the metadata of a call. HPACK lets a client repeat a header with a
+	// single byte, so with gRPC's default of 16 MiB, a few kilobytes could expand to 12 MiB in
+	// memory.
 	maxHeaderBytes = 16 << 10
-	// streamWorkers is how many goroutines gRPC keeps for handling calls. If it created a goroutine for
-	// each call, each of them would have to grow its stack first.
+	// streamWorkers is how many goroutines gRPC keeps for handling calls. If it created a goroutine
+	// for each call, each of them would have to grow its stack first.
 	streamWorkers = 16
 )
 
-// ServerOptions implements replkv.ServerOptions. isPeer reports whether a method belongs to the peer service.
+// ServerOptions implements replkv.ServerOptions. isPeer reports whether a method belongs to the
+// peer service.
 func ServerOptions(isPeer func(fullMethod string) bool) []grpc.ServerOption {
 	peers := peerMethods(isPeer)
 	return []grpc.ServerOption{
@@ -39,8 +41,8 @@ func ServerOptions(isPeer func(fullMethod string) bool) []grpc.ServerOption {
 	}
 }
 
-// peerMethods marks the connections of members, which do not wait for a dense listener. A client that poses as a member
-// gains nothing else, because all other limits apply to members too.
+// peerMethods marks the connections of members, which do not wait for a dense listener. A client
+// that poses as a member gains nothing else, because all other limits apply to members too.
 type peerMethods func(fullMethod string) bool
 
 func (isPeer peerMethods) mark(ctx context.Context, fullMethod string) {

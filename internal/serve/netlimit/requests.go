@@ -7,15 +7,17 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// This file limits incomplete requests. A gRPC client interleaves its concurrent requests, a frame at a time, so
-// none of them is complete until nearly all are. To stop reading from every connection would therefore free
-// nothing. Instead, the connection with the most goes on, and the others wait for it.
+// This file limits incomplete requests. A gRPC client interleaves its concurrent requests, a frame
+// at a time, so none of them is complete until nearly all are. To stop reading from every
+// connection would therefore free nothing. Instead, the connection with the most goes on, and the
+// others wait for it.
 //
-// That connection may stay ahead for good: it may keep sending, and gRPC drops the part of a canceled request
-// without saying so. So the others wait only for longestPause at a time.
+// That connection may stay ahead for good: it may keep sending, and gRPC drops the part of a
+// canceled request without saying so. So the others wait only for longestPause at a time.
 
 const (
-	// maxUnfinished is the total size of a listener's incomplete requests above which connections are throttled: read one at a time.
+	// maxUnfinished is the total size of a listener's incomplete requests above which connections
+	// are throttled: read one at a time.
 	maxUnfinished = 64 << 20
 	// ordinary is what a connection may have before it is throttled. Members stay below it.
 	ordinary = 2 * peerWindow
@@ -23,7 +25,8 @@ const (
 	silentAfter = 5 * time.Second
 	// longestPause is how long a connection waits before it may send another ordinary amount.
 	longestPause = time.Second
-	// crowdedFor is how long ordinary connections wait before the one that is being read gets closed.
+	// crowdedFor is how long ordinary connections wait before the one that is being read gets
+	// closed.
 	crowdedFor = time.Second
 )
 
@@ -72,8 +75,9 @@ type load struct {
 	conns        int
 }
 
-// dense reports whether the ordinary connections of clients should be throttled. None is closed for it.
-// It saves memory, because decoding and garbage make the heap up to three times as large as the total.
+// dense reports whether the ordinary connections of clients should be throttled. None is closed for
+// it. It saves memory, because decoding and garbage make the heap up to three times as large as the
+// total.
 func (l load) dense() bool { return l.total-l.most > maxUnfinished+l.burst/4 }
 
 // crowded reports whether even ordinary connections must wait.
@@ -84,14 +88,16 @@ func (l load) exceeds(own int64) bool {
 	return l.total > maxUnfinished && own > maxUnfinished/int64(l.conns)
 }
 
-// waits reports whether such a connection is throttled. It has already waited for excused of its bytes.
+// waits reports whether such a connection is throttled. It has already waited for excused of its
+// bytes.
 func (l load) waits(own, excused int64) bool {
 	return l.exceeds(own) && (own-excused > ordinary || l.crowded())
 }
 
-// round is a period of longestPause, in which clients are throttled whenever the listener is dense. A break follows, so that
-// every client's small calls get through. Throttling costs little time only if single clients can send about as fast as the
-// server reads, so it ends after a round in which less than maxUnfinished has arrived.
+// round is a period of longestPause, in which clients are throttled whenever the listener is dense.
+// A break follows, so that every client's small calls get through. Throttling costs little time
+// only if single clients can send about as fast as the server reads, so it ends after a round in
+// which less than maxUnfinished has arrived.
 type round struct {
 	running bool
 	began   int64 // during a break, when that ends
@@ -117,8 +123,8 @@ func (r *round) advance(all load, arrived, now int64) bool {
 }
 
 // judge decides which connections wait, and closes one that holds the others up for nothing.
-// It repeats itself while there is too much. It computes the total itself, because the listener's counter still
-// includes connections that are being closed.
+// It repeats itself while there is too much. It computes the total itself, because the listener's
+// counter still includes connections that are being closed.
 func (l *Listener) judge() {
 	l.mu.Lock()
 	now, all := l.now(), load{burst: l.Burst, conns: len(l.conns)}

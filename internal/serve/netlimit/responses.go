@@ -9,12 +9,13 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// This file limits the responses that clients have not read. gRPC drops the response of a canceled call without
-// saying so, and it then looks unread for good. So no response waits for a backlog that does not shrink.
+// This file limits the responses that clients have not read. gRPC drops the response of a canceled
+// call without saying so, and it then looks unread for good. So no response waits for a backlog
+// that does not shrink.
 
 const (
-	// maxUnread is the total size of a listener's unread responses above which large responses wait, and connections
-	// whose clients have stalled are closed.
+	// maxUnread is the total size of a listener's unread responses above which large responses
+	// wait, and connections whose clients have stalled are closed.
 	maxUnread = 64 << 20
 	// mostUnread is the default of Listener.MostUnread.
 	mostUnread = 128 << 20
@@ -25,7 +26,8 @@ const (
 	roomPatience = 2 * time.Second
 	// smallResponse is the largest response that does not wait behind large ones.
 	smallResponse = 32 << 10
-	// framingBytes is more than the headers, trailers and pings that the server writes for one message.
+	// framingBytes is more than the headers, trailers and pings that the server writes for one
+	// message.
 	framingBytes = 256
 )
 
@@ -73,12 +75,12 @@ func (c *conn) send(ctx context.Context, m proto.Message) error {
 	return c.count(n)
 }
 
-// unwritten returns a number that falls only if the client reads its backlog. The backlog itself also shrinks by the
-// framing of other calls.
+// unwritten returns a number that falls only if the client reads its backlog. The backlog itself
+// also shrinks by the framing of other calls.
 func (c *conn) unwritten() int64 { return c.unread.onWire() + c.framing.Load() }
 
-// expectReading gives the client time to begin with a response of n bytes. gRPC first encodes it, which takes up to
-// 10 ns for each byte.
+// expectReading gives the client time to begin with a response of n bytes. gRPC first encodes it,
+// which takes up to 10 ns for each byte.
 func (c *conn) expectReading(n int64) { c.moved.Store(c.owner.now() + 10*n) }
 
 // hasRoom reports whether a response of n bytes may be sent without regard to the others.
@@ -94,8 +96,8 @@ func (c *conn) hasRoom(n int64) bool {
 
 func (l *Listener) shareOfUnreadLocked() int64 { return maxUnread / int64(max(1, len(l.conns))) }
 
-// count counts a message of n bytes that is about to be sent. It returns an error if the connection is closed
-// or the message is too large.
+// count counts a message of n bytes that is about to be sent. It returns an error if the connection
+// is closed or the message is too large.
 func (c *conn) count(n int64) error {
 	if n > c.owner.MostUnread {
 		return status.Errorf(codes.ResourceExhausted, "the response has %d bytes, but the server sends at most %d: request less at a time", n, c.owner.MostUnread)
@@ -135,12 +137,12 @@ func (c *conn) wrote(n int) {
 	c.owner.unread.Add(-c.unread.take(int64(n)))
 }
 
-// relieve closes the connection with the most unread responses among those that have stalled, or among all if the
-// total exceeds MostUnread. It computes the total itself, because the listener's counter still includes connections
-// that are being closed.
+// relieve closes the connection with the most unread responses among those that have stalled, or
+// among all if the total exceeds MostUnread. It computes the total itself, because the listener's
+// counter still includes connections that are being closed.
 //
-// It spares connections that have no more than an equal share. Closing one would not help, and every
-// connection looks stalled when the process has paused.
+// It spares connections that have no more than an equal share. Closing one would not help, and
+// every connection looks stalled when the process has paused.
 func (l *Listener) relieve() {
 	if !l.due(&l.looked) {
 		return

@@ -77,8 +77,8 @@ func (b bulk) deleted(ctx context.Context, op string, r kv.Range, n int64, rev k
 	}
 }
 
-// txn logs the steps that have run. After an error, that may be those of either branch. It returns how many keys the
-// steps have read that have no line of their own.
+// txn logs the steps that have run. After an error, that may be those of either branch. It returns
+// how many keys the steps have read that have no line of their own.
 func (b bulk) txn(ctx context.Context, t *kv.Txn, res *kv.TxnResult, rev kv.Revision, err error) (read int) {
 	for i, branch := range [...][]kv.Op{t.Then, t.Else} {
 		if err == nil && (res == nil || res.Succeeded != (i == 0)) {

@@ -15,8 +15,9 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// The KV service has two deprecated ways to compact: its method Compact, and an operation in a batch.
-// Compaction is for operators, so both need the permission of the Cluster service on the same server.
+// The KV service has two deprecated ways to compact: its method Compact, and an operation in a
+// batch. Compaction is for operators, so both need the permission of the Cluster service on the
+// same server.
 
 // Admins records which servers have the Cluster service of one backend. The zero value is ready for
 // use.

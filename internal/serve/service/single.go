@@ -31,8 +31,9 @@ func single(ctx context.Context, b Backend, w session.RemoteWrite) (*session.Rem
 	return &done[0], nil
 }
 
-// respond is like single, but returns the message that build makes of the result. If that exceeds the limit, it returns
-// an error with the outcome "done", because gRPC's own error would not tell the client whether the write was executed.
+// respond is like single, but returns the message that build makes of the result. If that exceeds
+// the limit, it returns an error with the outcome "done", because gRPC's own error would not tell
+// the client whether the write was executed.
 func respond[M proto.Message](ctx context.Context, b Backend, w session.RemoteWrite, build func(*session.RemoteResult) M) (none M, _ error) {
 	res, err := single(ctx, b, w)
 	if err != nil {

@@ -16,8 +16,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// TestSingleWritesAsk pins what Authorize sees of the RPCs with one write. Applications decide by these names, so the
-// keyless "Write" of a batch must not be among them.
+// TestSingleWritesAsk pins what Authorize sees of the RPCs with one write. Applications decide by
+// these names, so the keyless "Write" of a batch must not be among them.
 func TestSingleWritesAsk(t *testing.T) {
 	var asked []string
 	b, err := prepare(grpc.NewServer(), kvtest.NewFake(), Options{

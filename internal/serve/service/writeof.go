@@ -10,7 +10,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// The functions in this file convert a write, whether it arrives alone or in a batch. They report a fault in its field Refused.
+// The functions in this file convert a write, whether it arrives alone or in a batch. They report a
+// fault in its field Refused.
 
 func writeOf(m *replkvv1.WriteOperation) (w session.RemoteWrite) {
 	switch op := m.GetOperation().(type) {
@@ -25,7 +26,8 @@ func writeOf(m *replkvv1.WriteOperation) (w session.RemoteWrite) {
 	case *replkvv1.WriteOperation_Txn:
 		w = txnOf(op.Txn)
 	case *replkvv1.WriteOperation_Grant:
-		// The client must choose the ID. Otherwise a retry would create another lease, and the client would never learn the ID of the first.
+		// The client must choose the ID. Otherwise a retry would create another lease, and the
+		// client would never learn the ID of the first.
 		w = grantOf(kv.LeaseID(op.Grant.GetId()), op.Grant.GetTtlMs())
 	case *replkvv1.WriteOperation_Recreate:
 		w = recreateOf(op.Recreate)

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// The pauses between two checks of a condition grow with the wait, and are a sixteenth of it within these bounds.
+// The pauses between two checks of a condition grow with the wait, and are a sixteenth of it within
+// these bounds.
 const (
 	minPause = 5 * time.Millisecond
 	maxPause = 250 * time.Millisecond
@@ -14,8 +15,8 @@ const (
 // Poll waits until ok returns true. For the members of a Cluster, Await notices changes sooner.
 func Poll(timeout time.Duration, ok func() bool) error { return await(timeout, nil, ok) }
 
-// Await waits until ok returns true. It checks within 5 ms after a member has applied an entry or seen an election, and
-// otherwise like Poll.
+// Await waits until ok returns true. It checks within 5 ms after a member has applied an entry or
+// seen an election, and otherwise like Poll.
 func (c *Cluster) Await(timeout time.Duration, ok func() bool) error {
 	return await(timeout, c.changed, ok)
 }

@@ -9,14 +9,14 @@ import (
 	"github.com/replkv/replkv/internal/bridge/hook"
 )
 
-// Quiesce waits until the members that are up have caught up with the leader, and have finished the background work
-// that earlier calls have caused. They must all be able to reach each other.
+// Quiesce waits until the members that are up have caught up with the leader, and have finished the
+// background work that earlier calls have caused. They must all be able to reach each other.
 func (c *Cluster) Quiesce() error {
 	if err := c.Ready(); err != nil {
 		return err
 	}
-	// The members are examined one after another, and one's work can cause more for another. So two rounds in a row
-	// must find nothing, at the same entry.
+	// The members are examined one after another, and one's work can cause more for another. So two
+	// rounds in a row must find nothing, at the same entry.
 	var busy string
 	var idleAt uint64
 	err := c.Await(c.Timeout(), func() bool {
@@ -100,7 +100,8 @@ func (c *Cluster) Lead(i int) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), c.Timeout())
 	defer cancel()
-	// raft gives up on a transfer after an election timeout, and another member may win the election.
+	// raft gives up on a transfer after an election timeout, and another member may win the
+	// election.
 	for ctx.Err() == nil {
 		if err := c.DB(i).TransferLeadership(ctx, m.ID); err != nil && replkv.OutcomeOf(err) != replkv.OutcomeUnknown {
 			return err

@@ -9,7 +9,8 @@ import (
 // Name stands for the members that a Registry lists.
 const Name = "app:1"
 
-// Registry is the name server of a cluster whose members have Config.Voters. It is safe for concurrent use.
+// Registry is the name server of a cluster whose members have Config.Voters. It is safe for
+// concurrent use.
 type Registry struct {
 	mu     sync.Mutex // protects the fields below
 	addrs  []string
@@ -32,7 +33,8 @@ func (r *Registry) Listed() []string {
 	return slices.Clone(r.addrs)
 }
 
-// Distort makes answer decide what each member is told. nil restores the true answers. answer must not call r.
+// Distort makes answer decide what each member is told. nil restores the true answers. answer must
+// not call r.
 func (r *Registry) Distort(answer func(asker string, listed []string) []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -1,5 +1,6 @@
-// Package interrupt tests jobs that delete or replace data in steps. It interrupts a job at each step, runs the job
-// again in the same process, restarts, and compares all data with a model. The tests that use it are named TestRunsAgain.
+// Package interrupt tests jobs that delete or replace data in steps. It interrupts a job at each
+// step, runs the job again in the same process, restarts, and compares all data with a model. The
+// tests that use it are named TestRunsAgain.
 package interrupt
 
 import (
@@ -15,7 +16,8 @@ import (
 	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
-// Job is a job that is ready to run, with its data. Its functions report other failures to the test.
+// Job is a job that is ready to run, with its data. Its functions report other failures to the
+// test.
 type Job struct {
 	// Run runs the job, whose steps must call Steps.Take or check a Steps.Context.
 	Run func() error
@@ -27,10 +29,12 @@ type Job struct {
 	Data, Model func() map[string]string
 }
 
-// Sweep tries each step of a job in turn, in virtual time. For each attempt, prepare creates the data anew, and
-// connects the job to steps. Unless the run is exhaustive, Sweep tries only one step out of every.
+// Sweep tries each step of a job in turn, in virtual time. For each attempt, prepare creates the
+// data anew, and connects the job to steps. Unless the run is exhaustive, Sweep tries only one step
+// out of every.
 //
-// Every other attempt also interrupts the second run, at the same step. An exhaustive run tries each step both ways.
+// Every other attempt also interrupts the second run, at the same step. An exhaustive run tries
+// each step both ways.
 func Sweep(t *testing.T, every int, prepare func(t *testing.T, steps *Steps) Job) {
 	t.Helper()
 	for n, stride := 0, sweep.Size(every, 1); ; n++ {
@@ -142,7 +146,8 @@ func (s *Steps) last() string {
 	return s.interrupted
 }
 
-// Take counts a step, and returns ErrStep if that step must fail. name appears in the report of a failed test.
+// Take counts a step, and returns ErrStep if that step must fail. name appears in the report of a
+// failed test.
 func (s *Steps) Take(name string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -155,8 +160,8 @@ func (s *Steps) Take(name string) error {
 	return ErrStep
 }
 
-// Context returns a context for one run. Each check of it is a step: a call of Done, Err or context.Cause.
-// The step that is interrupted cancels the context.
+// Context returns a context for one run. Each check of it is a step: a call of Done, Err or
+// context.Cause. The step that is interrupted cancels the context.
 func (s *Steps) Context(parent context.Context) context.Context {
 	ctx, cancel := context.WithCancel(parent)
 	return counting{ctx, cancel, s}

@@ -16,8 +16,8 @@ import (
 	"github.com/replkv/replkv/archive"
 )
 
-// Check returns an error unless the empty bucket b does what archive.Bucket demands. One of its objects has
-// largest bytes.
+// Check returns an error unless the empty bucket b does what archive.Bucket demands. One of its
+// objects has largest bytes.
 func Check(ctx context.Context, b archive.Bucket, largest int) error {
 	names := []string{"0-b", "a/1/x", "a/1/y", "a/2/x", "a/3", "b/c.d_e"}
 	large := make([]byte, largest)

@@ -1,5 +1,5 @@
-// Package membucket has an archive.Bucket in memory whose calls can fail, hang and be repeated, and the
-// checks that every Bucket must pass.
+// Package membucket has an archive.Bucket in memory whose calls can fail, hang and be repeated, and
+// the checks that every Bucket must pass.
 package membucket
 
 import (
@@ -60,7 +60,8 @@ type object struct {
 	modified time.Time
 }
 
-// SetFaults makes fn decide about each call. verb is "put", "get", "list" or "delete". fn may be nil.
+// SetFaults makes fn decide about each call. verb is "put", "get", "list" or "delete". fn may be
+// nil.
 func (b *Bucket) SetFaults(fn func(verb, name string) Fault) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

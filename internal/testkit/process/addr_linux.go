@@ -6,9 +6,9 @@ import (
 	"syscall"
 )
 
-// ReserveAddr returns a loopback address for a child to listen on. No other process is given its port
-// before this one exits, because a socket stays bound to it. The child can still listen there: that
-// socket never listens, and it has SO_REUSEADDR set, as do all listeners of package net.
+// ReserveAddr returns a loopback address for a child to listen on. No other process is given its
+// port before this one exits, because a socket stays bound to it. The child can still listen there:
+// that socket never listens, and it has SO_REUSEADDR set, as do all listeners of package net.
 func ReserveAddr() (string, error) {
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {

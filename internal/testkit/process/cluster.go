@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// Cluster is a set of members that run as processes on loopback. The caller chooses the program of each start.
+// Cluster is a set of members that run as processes on loopback. The caller chooses the program of
+// each start.
 type Cluster struct {
 	Members []*Member
 }
@@ -17,7 +18,8 @@ type Cluster struct {
 // Member has an ID, an address and a directory, which stay the same across its processes.
 type Member struct {
 	ID, Addr, Dir string
-	// Process is the latest one, and nil before the first start. Its Log has both of its outputs, so Out is nil.
+	// Process is the latest one, and nil before the first start. Its Log has both of its outputs,
+	// so Out is nil.
 	*Process
 
 	earlier strings.Builder // the outputs of earlier processes
@@ -130,7 +132,8 @@ func (m *Member) Up() bool {
 	}
 }
 
-// Await waits until the latest process, which must exist, has written text. It fails early if the process exits.
+// Await waits until the latest process, which must exist, has written text. It fails early if the
+// process exits.
 func (m *Member) Await(text string, timeout time.Duration) error {
 	late := time.After(timeout)
 	for {

@@ -9,7 +9,8 @@ import (
 	"syscall"
 )
 
-// Gateway is the address of a test in its own network. Hosts have the addresses 10.0.0.1 to 10.0.0.253.
+// Gateway is the address of a test in its own network. Hosts have the addresses 10.0.0.1 to
+// 10.0.0.253.
 const Gateway = "10.0.0.254"
 
 // A NetworkTest is the part of testing.T that this file needs.
@@ -24,8 +25,9 @@ type NetworkTest interface {
 	Skipf(format string, args ...any)
 }
 
-// RunInOwnNetwork runs the calling test again, in new network and mount namespaces, with the variables that prepare
-// returns. The test must recognize that run by one of them. It is skipped if the system does not allow this.
+// RunInOwnNetwork runs the calling test again, in new network and mount namespaces, with the
+// variables that prepare returns. The test must recognize that run by one of them. It is skipped if
+// the system does not allow this.
 func RunInOwnNetwork(t NetworkTest, prepare func() (env []string)) {
 	t.Setenv("PATH", os.Getenv("PATH")+":/usr/sbin:/sbin")
 	attr := &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
@@ -75,7 +77,8 @@ func (n *Network) ip(lines ...string) {
 	}
 }
 
-// Start runs a program on a new host with a name and the address 10.0.0.number. It is killed when the test ends.
+// Start runs a program on a new host with a name and the address 10.0.0.number. It is killed when
+// the test ends.
 func (n *Network) Start(name string, number int, program *exec.Cmd) *Process {
 	n.t.Helper()
 	setUp := fmt.Sprintf(`read plugged && hostname %s && ip link set lo up && ip link set eth0 address 02:00:00:00:00:%02x && ip addr add 10.0.0.%d/24 dev eth0 && ip link set eth0 up && exec "$@"`,

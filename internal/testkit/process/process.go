@@ -79,8 +79,8 @@ func (p *Process) Wait() error {
 	return p.err
 }
 
-// Stop interrupts the process, and returns the result of Wait. Windows cannot interrupt a process. There, Stop kills it,
-// and returns an error only if it had already failed.
+// Stop interrupts the process, and returns the result of Wait. Windows cannot interrupt a process.
+// There, Stop kills it, and returns an error only if it had already failed.
 func (p *Process) Stop() error {
 	if err := p.Signal(os.Interrupt); errors.Is(err, errors.ErrUnsupported) {
 		p.Kill()

@@ -2,9 +2,10 @@ package sweep
 
 import "runtime"
 
-// LimitAllocation calls decode, and fails the test if that allocates far more than the size of its input.
-// Go counts only the allocations of the whole process, so the limit applies only while fuzzing, and with
-// REPLKV_ALONE. CI's step long runs the fuzz targets of each package that calls it.
+// LimitAllocation calls decode, and fails the test if that allocates far more than the size of its
+// input. Go counts only the allocations of the whole process, so the limit applies only while
+// fuzzing, and with REPLKV_ALONE. CI's step long runs the fuzz targets of each package that calls
+// it.
 func LimitAllocation(t Test, inputBytes int, decode func()) {
 	t.Helper()
 	if !alone() && !hasFlag("-test.fuzz") {

@@ -1,5 +1,5 @@
-// Package sweep selects which tests run, and how much of each. By default, a test tries a sample of its
-// cases, with fixed seeds. With REPLKV_EXHAUSTIVE=1, it tries all of them, with fresh seeds.
+// Package sweep selects which tests run, and how much of each. By default, a test tries a sample of
+// its cases, with fixed seeds. With REPLKV_EXHAUSTIVE=1, it tries all of them, with fresh seeds.
 package sweep
 
 import (
@@ -21,5 +21,6 @@ func Size[T any](sample, all T) T {
 // Tries reports whether to try case i of a sweep whose sample is every nth case.
 func Tries(i, n int) bool { return i%Size(n, 1) == 0 }
 
-// Seed returns a fresh seed in an exhaustive run, and 0 otherwise. The test must print it if it fails.
+// Seed returns a fresh seed in an exhaustive run, and 0 otherwise. The test must print it if it
+// fails.
 func Seed() uint64 { return Size(0, rand.Uint64N(1<<32)) }

@@ -15,9 +15,9 @@ type Test interface {
 	Fatalf(format string, args ...any)
 }
 
-// Alone skips a test unless REPLKV_ALONE is set. It is for tests that limit real time or the memory of the whole
-// process, or that are long and cannot be sampled. CI's step long runs them one at a time, and finds them by this call
-// in the body of the Test function.
+// Alone skips a test unless REPLKV_ALONE is set. It is for tests that limit real time or the memory
+// of the whole process, or that are long and cannot be sampled. CI's step long runs them one at a
+// time, and finds them by this call in the body of the Test function.
 func Alone(t Test, why string) {
 	t.Helper()
 	if !alone() {
@@ -32,9 +32,9 @@ func hasFlag(prefix string) bool {
 	return slices.ContainsFunc(os.Args, func(arg string) bool { return strings.HasPrefix(arg, prefix) })
 }
 
-// Heavy keeps a test out of the quick tier. It runs with the build tag "full", in an exhaustive run, and when -run
-// selects it. It is for tests that take more than about a second under the race detector. CI finds them by this call
-// in the body of the Test function.
+// Heavy keeps a test out of the quick tier. It runs with the build tag "full", in an exhaustive
+// run, and when -run selects it. It is for tests that take more than about a second under the race
+// detector. CI finds them by this call in the body of the Test function.
 func Heavy(t Test) {
 	t.Helper()
 	if !full() && !Exhaustive() && !hasFlag("-test.run") {
@@ -42,8 +42,8 @@ func Heavy(t Test) {
 	}
 }
 
-// full reports whether the build has the tag "full". With a constant in a tagged file, each tier would compile all
-// tests again.
+// full reports whether the build has the tag "full". With a constant in a tagged file, each tier
+// would compile all tests again.
 func full() bool {
 	info, ok := debug.ReadBuildInfo()
 	return ok && slices.ContainsFunc(info.Settings, func(s debug.BuildSetting) bool {

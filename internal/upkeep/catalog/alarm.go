@@ -9,17 +9,19 @@ import (
 	"github.com/replkv/replkv/internal/codec/command"
 )
 
-// This file detects the conflicts between a cluster's timeline and the other timelines in the archive that need an
-// operator.
+// This file detects the conflicts between a cluster's timeline and the other timelines in the
+// archive that need an operator.
 
-// Alarm is a problem that only an operator can fix, and that keeps a restore from returning this cluster's data.
+// Alarm is a problem that only an operator can fix, and that keeps a restore from returning this
+// cluster's data.
 type Alarm struct {
 	Err    error // nil if there is no problem
 	Advice string
 }
 
-// GrownBranches returns the branches, other than the timeline own, that another cluster has written to since the earlier
-// listing before. A timeline that before lacks counts only if it is in appeared, the set of newly acquired timelines.
+// GrownBranches returns the branches, other than the timeline own, that another cluster has written
+// to since the earlier listing before. A timeline that before lacks counts only if it is in
+// appeared, the set of newly acquired timelines.
 func (c *Catalog) GrownBranches(before map[string]*TimelineObjects, appeared map[string]bool, own string) (names []string) {
 	for _, t := range c.Branches() {
 		old := before[t.Name]
@@ -32,14 +34,15 @@ func (c *Catalog) GrownBranches(before map[string]*TimelineObjects, appeared map
 	return names
 }
 
-// RetiredAlarm returns the alarm for a running cluster whose timeline, own, an operator has retired.
+// RetiredAlarm returns the alarm for a running cluster whose timeline, own, an operator has
+// retired.
 func RetiredAlarm(own string) Alarm {
 	return Alarm{fmt.Errorf("this cluster's timeline %s has been retired, so nothing is archived", own),
 		"give this cluster an archive of its own; if it is the one to keep, run: replkv archive retire --undo ARCHIVE " + own}
 }
 
-// Alarm returns why a restore from this archive would not return the data of the timeline own. The result is zero if it
-// would.
+// Alarm returns why a restore from this archive would not return the data of the timeline own. The
+// result is zero if it would.
 func (c *Catalog) Alarm(own string, cfg archive.Config) Alarm {
 	if c.Metadata.Retired[own] {
 		return RetiredAlarm(own)
@@ -75,19 +78,21 @@ func (c *Catalog) Alarm(own string, cfg archive.Config) Alarm {
 	return Alarm{fmt.Errorf("a future restore of this cluster's timeline %s would fail: %w", own, err), advice}
 }
 
-// retireArguments returns the timelines to pass to "replkv archive retire" so that own is the only branch left. These are
-// the given branches, and their ancestors that would become branches in turn.
+// retireArguments returns the timelines to pass to "replkv archive retire" so that own is the only
+// branch left. These are the given branches, and their ancestors that would become branches in
+// turn.
 func (c *Catalog) retireArguments(own string, branches []string) string {
 	stays := append(c.continuedAncestors(own), own)
 	return strings.Join(c.withPredecessors(branches, stays), " ")
 }
 
-// branchLostBefore detects a cluster that was bootstrapped empty although the archive had data. If own is the timeline of
-// such a cluster, it returns the newest branch that had ended before own began. Otherwise it returns "".
+// branchLostBefore detects a cluster that was bootstrapped empty although the archive had data. If
+// own is the timeline of such a cluster, it returns the newest branch that had ended before own
+// began. Otherwise it returns "".
 func (c *Catalog) branchLostBefore(own *TimelineObjects) (name string) {
 	if own.Origin.Timeline != "" || own.newestRevision() >= command.FoundingGap || len(own.Objects()) == 0 {
-		// Each restore raises the revision by at least FoundingGap, so a revision that high shows that the cluster was
-		// restored.
+		// Each restore raises the revision by at least FoundingGap, so a revision that high shows
+		// that the cluster was restored.
 		return ""
 	}
 	if retention := c.Metadata.retentionOf(own.Name); retention > 0 && own.baseOlderThan(own.NewestObject().Modified.Add(-retention)) != nil {

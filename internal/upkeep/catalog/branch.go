@@ -10,15 +10,15 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file decides which timeline a restore reads. A branch is a timeline with data that no restored cluster has
-// continued, and that no operator has retired.
+// This file decides which timeline a restore reads. A branch is a timeline with data that no
+// restored cluster has continued, and that no operator has retired.
 
 // ErrNoData means that no cluster has ever used the archive, so it is safe to start an empty store.
 var ErrNoData = fmt.Errorf("%w: it has no data", archive.ErrNoPoint)
 
-// NoDataError returns the error for an archive without base backups and chunks. It is ErrNoData only if no cluster has
-// acquired a timeline. A cluster that has acquired one may have acknowledged writes, and starting empty would hide their
-// loss.
+// NoDataError returns the error for an archive without base backups and chunks. It is ErrNoData
+// only if no cluster has acquired a timeline. A cluster that has acquired one may have acknowledged
+// writes, and starting empty would hide their loss.
 func (meta Metadata) NoDataError() error {
 	names := strings.Join(meta.TimelinesWhere(func(name string) bool { return !meta.Retired[name] }), " ")
 	if names == "" {
@@ -28,8 +28,9 @@ func (meta Metadata) NoDataError() error {
 		"allow an empty store with: replkv archive retire ARCHIVE %s", archive.ErrNoPoint, names)
 }
 
-// ContinuedTimelines returns the timelines that a restored cluster has replaced without losing any of their changes. A
-// retired child continues its parent only if the child has a descendant that is not retired.
+// ContinuedTimelines returns the timelines that a restored cluster has replaced without losing any
+// of their changes. A retired child continues its parent only if the child has a descendant that is
+// not retired.
 func (c *Catalog) ContinuedTimelines() map[*TimelineObjects]bool {
 	continued, passed := map[*TimelineObjects]bool{}, map[string]bool{}
 	for _, t := range c.Timelines {
@@ -46,13 +47,15 @@ func (c *Catalog) ContinuedTimelines() map[*TimelineObjects]bool {
 	return continued
 }
 
-// Branches returns the timelines with data that are neither continued by a restored cluster nor retired.
+// Branches returns the timelines with data that are neither continued by a restored cluster nor
+// retired.
 func (c *Catalog) Branches() []*TimelineObjects {
 	continued := c.ContinuedTimelines()
 	return slices.DeleteFunc(slices.Clone(c.Timelines), func(t *TimelineObjects) bool { return continued[t] || c.Metadata.Retired[t.Name] })
 }
 
-// isOrContinues reports whether t is the timeline named line, or continues that timeline through one or more restores.
+// isOrContinues reports whether t is the timeline named line, or continues that timeline through
+// one or more restores.
 func (c *Catalog) isOrContinues(t *TimelineObjects, line string) bool {
 	child := t.Name
 	for _, o := range c.Metadata.Ancestry(t.Name) {
@@ -67,7 +70,8 @@ func (c *Catalog) isOrContinues(t *TimelineObjects, line string) bool {
 	return child == line
 }
 
-// SelectBranch returns the timeline that a restore from src reads. It fails if no timeline matches, or if several do.
+// SelectBranch returns the timeline that a restore from src reads. It fails if no timeline matches,
+// or if several do.
 func (c *Catalog) SelectBranch(src archive.Source) (*TimelineObjects, error) {
 	branches := c.Branches()
 	all := describeBranches(branches)
@@ -107,7 +111,8 @@ func describeBranches(branches []*TimelineObjects) string {
 	return cmp.Or(strings.Join(texts, "; "), "it has no branch")
 }
 
-// CheckTimelineExists returns an error unless the archive has data, an owner record or a marker for the named timeline.
+// CheckTimelineExists returns an error unless the archive has data, an owner record or a marker for
+// the named timeline.
 func (c *Catalog) CheckTimelineExists(name string) error {
 	known := c.Find(name) != nil || c.Metadata.Retired[name] || c.Metadata.HasRecord(name)
 	for p := range c.Metadata.ConcurrentWriters {
@@ -119,7 +124,8 @@ func (c *Catalog) CheckTimelineExists(name string) error {
 	return nil
 }
 
-// AutoRestoreSource returns the source from which an empty member restores automatically (archive.Config.RestoreEmpty).
+// AutoRestoreSource returns the source from which an empty member restores automatically
+// (archive.Config.RestoreEmpty).
 func AutoRestoreSource(cfg archive.Config) archive.Source {
 	return archive.Source{Bucket: cfg.Bucket, Cipher: cfg.Cipher, Timeline: cfg.Timeline, Continuations: true}
 }

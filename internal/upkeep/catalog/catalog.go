@@ -7,8 +7,9 @@ import (
 	"github.com/replkv/replkv/archive"
 )
 
-// Catalog describes an archive, or a part of it, from bucket listings and owner records. Its methods use neither the bucket
-// nor a clock. Restores, pruning and the health check all get their restore plans from it.
+// Catalog describes an archive, or a part of it, from bucket listings and owner records. Its
+// methods use neither the bucket nor a clock. Restores, pruning and the health check all get their
+// restore plans from it.
 type Catalog struct {
 	Metadata  Metadata
 	Listed    map[string]*TimelineObjects // all timelines that were listed, by name
@@ -26,8 +27,9 @@ func New(meta Metadata, found map[string]*TimelineObjects) *Catalog {
 	return c
 }
 
-// LinkTimelines sorts c.Timelines, and gives each restored timeline the plan that leads through its parent to the point
-// where it branches off. Call it after every change to the set of usable objects.
+// LinkTimelines sorts c.Timelines, and gives each restored timeline the plan that leads through its
+// parent to the point where it branches off. Call it after every change to the set of usable
+// objects.
 func (c *Catalog) LinkTimelines() {
 	c.Timelines = nil
 	for _, t := range c.Listed {
@@ -53,9 +55,9 @@ func (c *Catalog) LinkTimelines() {
 	}
 }
 
-// AllowUnverifiedBases lets a restore use base backups without a checksum where it has nothing else, because the restore
-// verifies them anyway. If other timelines have data, such a backup alone does not make its timeline a branch, because its
-// cluster has never relied on it.
+// AllowUnverifiedBases lets a restore use base backups without a checksum where it has nothing
+// else, because the restore verifies them anyway. If other timelines have data, such a backup alone
+// does not make its timeline a branch, because its cluster has never relied on it.
 func (c *Catalog) AllowUnverifiedBases() {
 	for _, t := range c.Listed {
 		if len(t.Checksums) == 0 && (len(c.Timelines) == 0 || (len(t.Chunks) > 0 && t.ParentPlan == nil)) {
@@ -84,8 +86,8 @@ func (c *Catalog) Find(name string) *TimelineObjects {
 	return nil
 }
 
-// Ancestor is a timeline whose history a descendant shares up to the point sharedUpTo, from which the next timeline was
-// restored. sharedUpTo is zero for the descendant itself.
+// Ancestor is a timeline whose history a descendant shares up to the point sharedUpTo, from which
+// the next timeline was restored. sharedUpTo is zero for the descendant itself.
 type Ancestor struct {
 	*TimelineObjects
 	sharedUpTo archive.Point

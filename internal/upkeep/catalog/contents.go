@@ -13,11 +13,13 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// TimelineObjects holds the base backups and log chunks of one timeline that a bucket listing has returned.
+// TimelineObjects holds the base backups and log chunks of one timeline that a bucket listing has
+// returned.
 type TimelineObjects struct {
 	Name          string
 	Bases, Chunks []*Object // sorted by name, and so by log index
-	// Checksums has the base backups that have a checksum object, by name. The backup itself may have been lost.
+	// Checksums has the base backups that have a checksum object, by name. The backup itself may
+	// have been lost.
 	Checksums      map[string]*Object
 	Unusable       map[string]bool // the names of objects that plans must not use
 	disowned       map[uint64]bool // fingerprints of objects to ignore; see OwnerRecord.DisownedFingerprints
@@ -29,8 +31,8 @@ type TimelineObjects struct {
 	// These fields come from the timeline's owner record.
 	Origin        Origin
 	firstRevision kv.Revision
-	// ParentPlan restores the parent timeline up to the point where this one branches off. It is nil if there is no such
-	// plan. Catalog.LinkTimelines sets it.
+	// ParentPlan restores the parent timeline up to the point where this one branches off. It is
+	// nil if there is no such plan. Catalog.LinkTimelines sets it.
 	ParentPlan *Plan
 }
 
@@ -58,16 +60,16 @@ func (c *TimelineObjects) Add(listed archive.Object) error {
 	return nil
 }
 
-// Sort orders the base backups and chunks. Call it after the last Add, because some servers do not list in the order of
-// names.
+// Sort orders the base backups and chunks. Call it after the last Add, because some servers do not
+// list in the order of names.
 func (c *TimelineObjects) Sort() {
 	for _, list := range [][]*Object{c.Bases, c.Chunks} {
 		slices.SortFunc(list, func(a, b *Object) int { return cmp.Compare(a.Name, b.Name) })
 	}
 }
 
-// ExcludeEmpty marks objects of size 0 as unusable, because they have lost their content. It does nothing if the bucket
-// reports no sizes.
+// ExcludeEmpty marks objects of size 0 as unusable, because they have lost their content. It does
+// nothing if the bucket reports no sizes.
 func (c *TimelineObjects) ExcludeEmpty() {
 	for _, o := range slices.Concat(c.Bases, c.Chunks) {
 		if c.listsSizes && o.Size == 0 {
@@ -84,7 +86,8 @@ func Last[T any](list []*T) *T {
 	return list[len(list)-1]
 }
 
-// UsableBases returns the base backups that have a checksum and are not marked as unusable, oldest first.
+// UsableBases returns the base backups that have a checksum and are not marked as unusable, oldest
+// first.
 func (c *TimelineObjects) UsableBases() []*Object {
 	return slices.DeleteFunc(slices.Clone(c.Bases), func(o *Object) bool { return c.Checksums[o.Name] == nil || c.Unusable[o.Name] })
 }
@@ -94,8 +97,9 @@ func (c *TimelineObjects) BaseUpTo(index uint64) *Object {
 	return Last(slices.DeleteFunc(c.UsableBases(), func(o *Object) bool { return o.Index > index }))
 }
 
-// startingPoints returns the objects at which a replay of this timeline's chunks can begin, oldest first. These are the
-// usable base backups, preceded by a VirtualBase if the parent timeline can be restored up to the branch point.
+// startingPoints returns the objects at which a replay of this timeline's chunks can begin, oldest
+// first. These are the usable base backups, preceded by a VirtualBase if the parent timeline can be
+// restored up to the branch point.
 func (c *TimelineObjects) startingPoints() []*Object {
 	if c.ParentPlan == nil {
 		return c.UsableBases()
@@ -105,8 +109,8 @@ func (c *TimelineObjects) startingPoints() []*Object {
 	return append([]*Object{j}, c.UsableBases()...)
 }
 
-// NewestObject returns the chunk or verified base backup with the highest log index, or nil if the timeline has had no
-// data. It may return a backup of which only the checksum is left.
+// NewestObject returns the chunk or verified base backup with the highest log index, or nil if the
+// timeline has had no data. It may return a backup of which only the checksum is left.
 func (c *TimelineObjects) NewestObject() *Object {
 	furthest := Last(c.Chunks)
 	for _, o := range c.Checksums {
@@ -117,8 +121,9 @@ func (c *TimelineObjects) NewestObject() *Object {
 	return furthest
 }
 
-// RestorableRange is a part of a timeline without gaps in the log, so that every point in it can be restored. It begins
-// with a base backup, or at the point where the timeline branches off its parent.
+// RestorableRange is a part of a timeline without gaps in the log, so that every point in it can be
+// restored. It begins with a base backup, or at the point where the timeline branches off its
+// parent.
 type RestorableRange struct {
 	bases         []*Object
 	chunks        []*Object   // each ends later than the previous one, with no entry missing between them
@@ -131,14 +136,16 @@ func (s *RestorableRange) LastObject() *Object { return cmp.Or(Last(s.chunks), L
 func (s *RestorableRange) Span() archive.Span {
 	from := s.bases[0].Point()
 	if s.bases[0].Kind == VirtualBase && len(s.chunks) > 0 {
-		// A restored cluster skips revisions, so those between the origin and its first revision have never existed.
+		// A restored cluster skips revisions, so those between the origin and its first revision
+		// have never existed.
 		o := s.chunks[0]
 		from = archive.Point{Revision: min(cmp.Or(s.firstRevision, o.Revision), o.Revision), Time: o.Earliest.Time()}
 	}
 	return archive.Span{From: from, To: s.LastObject().Point()}
 }
 
-// RestorableRanges returns the parts of the timeline that have no gaps and can be restored, oldest first.
+// RestorableRanges returns the parts of the timeline that have no gaps and can be restored, oldest
+// first.
 func (c *TimelineObjects) RestorableRanges() (out []*RestorableRange) {
 	chunks := slices.DeleteFunc(slices.Clone(c.Chunks), func(o *Object) bool { return c.Unusable[o.Name] })
 	slices.SortStableFunc(chunks, func(a, b *Object) int { return cmp.Compare(a.FirstIndex, b.FirstIndex) })
@@ -169,12 +176,13 @@ func (c *TimelineObjects) RestorableRanges() (out []*RestorableRange) {
 	return out
 }
 
-// newestRevision returns the revision at the end of the timeline's newest object, or 0 if it has none.
+// newestRevision returns the revision at the end of the timeline's newest object, or 0 if it has
+// none.
 func (c *TimelineObjects) newestRevision() kv.Revision { return c.NewestObject().Point().Revision }
 
-// DescribeMissing says which missing object keeps a restore from reaching the end of the timeline, or returns "" if the end
-// can be reached. It does not report gaps in the middle, because those also arise when the raft log is truncated before it
-// has been uploaded.
+// DescribeMissing says which missing object keeps a restore from reaching the end of the timeline,
+// or returns "" if the end can be reached. It does not report gaps in the middle, because those
+// also arise when the raft log is truncated before it has been uploaded.
 func (c *TimelineObjects) DescribeMissing(ranges []*RestorableRange) string {
 	furthest, newest := c.NewestObject(), Last(ranges)
 	switch {
@@ -197,11 +205,12 @@ func (c *TimelineObjects) DescribeMissing(ranges []*RestorableRange) string {
 	return fmt.Sprintf("the object after %s is missing, which had the log entries %d to %d", end.Name, end.Index+1, next.FirstIndex-1)
 }
 
-// clockJumpTolerance is how far the timestamps of log entries may step backwards without being reported as a clock jump.
-// The clocks of successive leaders always differ a little.
+// clockJumpTolerance is how far the timestamps of log entries may step backwards without being
+// reported as a clock jump. The clocks of successive leaders always differ a little.
 const clockJumpTolerance = time.Second
 
-// ClockJumps returns the points at which the timestamps of the timeline's log entries step backwards.
+// ClockJumps returns the points at which the timestamps of the timeline's log entries step
+// backwards.
 func (c *TimelineObjects) ClockJumps() (jumps []archive.ClockJump) {
 	var before *Object
 	for _, s := range c.RestorableRanges() {

@@ -8,10 +8,12 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file decides whether a cluster can rely on its archive, and whether a new base backup is due. Both follow only from
-// the plan that restores the cluster's newest data, so a new leader reaches the same result as the old one.
+// This file decides whether a cluster can rely on its archive, and whether a new base backup is
+// due. Both follow only from the plan that restores the cluster's newest data, so a new leader
+// reaches the same result as the old one.
 
-// These errors say why a restore might not return a cluster's current data. The cluster resolves them without an operator.
+// These errors say why a restore might not return a cluster's current data. The cluster resolves
+// them without an operator.
 var (
 	ErrUnchecked   = errors.New("the archive has not been checked yet")
 	ErrNoBase      = errors.New("the archive has no base that this cluster's writes follow")
@@ -20,8 +22,8 @@ var (
 	ErrSuspectBase = errors.New("the newest base may have a wrong value, because members have differed since")
 )
 
-// CheckReliable returns an error unless a cluster can rely on p, the plan that restores its newest data. p is nil if there
-// is no such plan.
+// CheckReliable returns an error unless a cluster can rely on p, the plan that restores its newest
+// data. p is nil if there is no such plan.
 func (p *Plan) CheckReliable() error {
 	switch {
 	case p == nil:
@@ -32,13 +34,14 @@ func (p *Plan) CheckReliable() error {
 	return nil
 }
 
-// HasSuspectBase reports whether the plan begins with a base backup that may contain a wrong value, according to a marker
-// in the plan's timeline.
+// HasSuspectBase reports whether the plan begins with a base backup that may contain a wrong value,
+// according to a marker in the plan's timeline.
 func (p *Plan) HasSuspectBase() bool {
 	return p != nil && p.FirstStage().Base.Index <= p.Timeline.SuspectUpTo
 }
 
-// SuspectBefore reports whether the plan's base backup was already marked as suspect before the backup newer was taken.
+// SuspectBefore reports whether the plan's base backup was already marked as suspect before the
+// backup newer was taken.
 func (p *Plan) SuspectBefore(newer *Object) bool {
 	older := p.FirstStage().Base
 	return slices.ContainsFunc(p.Stages(), func(stage *Plan) bool {
@@ -49,9 +52,9 @@ func (p *Plan) SuspectBefore(newer *Object) bool {
 const (
 	// maxBaseInterval is the longest time between two base backups of a store whose data changes.
 	maxBaseInterval = 24 * time.Hour
-	// These limit how many timelines a restore must replay. A leader takes a base backup once a restore would cross
-	// BranchPointsBeforeBase branch points. If clusters never run long enough for that, an automatic restore that has
-	// crossed MaxBranchPoints uploads a base backup itself.
+	// These limit how many timelines a restore must replay. A leader takes a base backup once a
+	// restore would cross BranchPointsBeforeBase branch points. If clusters never run long enough
+	// for that, an automatic restore that has crossed MaxBranchPoints uploads a base backup itself.
 	BranchPointsBeforeBase, MaxBranchPoints = 3, 8
 )
 
@@ -60,14 +63,15 @@ type BasePolicy struct {
 	Key       EncryptionKeyID
 	Format    kv.Format
 	Retention time.Duration
-	// The cost of replaying the log is measured in bytes. Each chunk counts as at least MinChunkCost, because it needs a
-	// request. A cost up to MinReplayCost never justifies a new base backup.
+	// The cost of replaying the log is measured in bytes. Each chunk counts as at least
+	// MinChunkCost, because it needs a request. A cost up to MinReplayCost never justifies a new
+	// base backup.
 	MinChunkCost, MinReplayCost int64
 	Now                         time.Time
 }
 
-// BaseDue reports whether a cluster needs a new base backup. p is the plan that restores its newest data, or nil if there
-// is none.
+// BaseDue reports whether a cluster needs a new base backup. p is the plan that restores its newest
+// data, or nil if there is none.
 func (b BasePolicy) BaseDue(meta Metadata, p *Plan) bool {
 	if p.CheckReliable() != nil {
 		return true
@@ -79,7 +83,8 @@ func (b BasePolicy) BaseDue(meta Metadata, p *Plan) bool {
 	}
 	for _, stage := range stages {
 		if stage.Parent != nil && !meta.Continues(stage.Timeline.Name, stage.Parent.Timeline) {
-			// The parent timeline is a separate branch, and this one should not depend on its objects.
+			// The parent timeline is a separate branch, and this one should not depend on its
+			// objects.
 			return true
 		}
 		for _, o := range stage.Chunks {

@@ -11,13 +11,15 @@ import (
 	"github.com/replkv/replkv/archive"
 )
 
-// This file derives the relations between timelines from an archive's owner records and markers. It does no I/O.
+// This file derives the relations between timelines from an archive's owner records and markers. It
+// does no I/O.
 
-// These suffixes end the names of the markers in MetadataDir. They say that two timelines were written concurrently, that a
-// timeline is retired, and that a child timeline continues its parent.
+// These suffixes end the names of the markers in MetadataDir. They say that two timelines were
+// written concurrently, that a timeline is retired, and that a child timeline continues its parent.
 const concurrentSuffix, RetiredSuffix, ContinuedSuffix = ".rivals", ".retired", ".continued"
 
-// MarkerContent is the body of every marker object. Only a marker's name matters, but some servers refuse empty objects.
+// MarkerContent is the body of every marker object. Only a marker's name matters, but some servers
+// refuse empty objects.
 var MarkerContent = []byte("\n")
 
 // TimelinePair contains the names of two timelines in sorted order.
@@ -25,7 +27,8 @@ type TimelinePair [2]string
 
 func PairOf(a, b string) TimelinePair { return TimelinePair{min(a, b), max(a, b)} }
 
-// ConcurrentMarkerName returns the name of the marker which records that the two timelines were written at the same time.
+// ConcurrentMarkerName returns the name of the marker which records that the two timelines were
+// written at the same time.
 func (p TimelinePair) ConcurrentMarkerName() string {
 	return MetadataDir + p[0] + "_" + p[1] + concurrentSuffix
 }
@@ -36,20 +39,21 @@ func continuedMarkerName(parent, child string) string {
 	return MetadataDir + parent + "_" + child + ContinuedSuffix
 }
 
-// Metadata is a listing of MetadataDir, together with the owner records in it that have been downloaded so far. It must not
-// be modified once it is shared.
+// Metadata is a listing of MetadataDir, together with the owner records in it that have been
+// downloaded so far. It must not be modified once it is shared.
 type Metadata struct {
 	Listed            []archive.Object            // all objects in MetadataDir, sorted by name
 	RecordObjects     map[string][]archive.Object // the objects that hold each timeline's owner records
 	ConcurrentWriters map[TimelinePair]bool       // pairs of timelines that were written at the same time
 	Retired           map[string]bool             // timelines that an operator has given up
 	parents           map[string]string           // each timeline's parent, as far as the names of markers show it
-	// Historical contains the timelines that a restored cluster has continued, according to a marker, and whose objects a
-	// restore of the newest data does not need. Their owner records are downloaded only on demand, so that the cost of a
-	// start does not grow with the number of earlier restores.
-	// Readers download all records if they find no plan. A marker does not count if the child is retired, or was written
-	// concurrently. A historical timeline that grows without a marker of concurrent writers is a branch only for "archive ls"
-	// and for restores of earlier points, and pruning leaves it alone.
+	// Historical contains the timelines that a restored cluster has continued, according to a
+	// marker, and whose objects a restore of the newest data does not need. Their owner records are
+	// downloaded only on demand, so that the cost of a start does not grow with the number of
+	// earlier restores. Readers download all records if they find no plan. A marker does not count
+	// if the child is retired, or was written concurrently. A historical timeline that grows
+	// without a marker of concurrent writers is a branch only for "archive ls" and for restores of
+	// earlier points, and pruning leaves it alone.
 	Historical map[string]bool
 	current    []string // the result of CurrentTimelines
 
@@ -64,7 +68,8 @@ func SortByName(listed []archive.Object) {
 	slices.SortFunc(listed, func(a, b archive.Object) int { return strings.Compare(a.Name, b.Name) })
 }
 
-// ParseMetadata interprets the object names in a listing of MetadataDir. The result has no downloaded owner records yet.
+// ParseMetadata interprets the object names in a listing of MetadataDir. The result has no
+// downloaded owner records yet.
 func ParseMetadata(listed []archive.Object) Metadata {
 	SortByName(listed)
 	meta := Metadata{Listed: listed, RecordObjects: make(map[string][]archive.Object, len(listed)/2), ConcurrentWriters: map[TimelinePair]bool{}, Retired: map[string]bool{},
@@ -92,7 +97,8 @@ func ParseMetadata(listed []archive.Object) Metadata {
 	return meta
 }
 
-// WithRecords returns a copy of the metadata that also has the downloaded owner records of further timelines.
+// WithRecords returns a copy of the metadata that also has the downloaded owner records of further
+// timelines.
 func (meta Metadata) WithRecords(timelines []string, list []*OwnerRecord, damaged []string) Metadata {
 	meta.Loaded = maps.Clone(meta.Loaded)
 	meta.NewestRecord = maps.Clone(meta.NewestRecord)
@@ -112,8 +118,8 @@ func (meta Metadata) WithRecords(timelines []string, list []*OwnerRecord, damage
 	return meta
 }
 
-// WithOwnRecord returns the metadata plus an owner record that this member has just stored, which listings may not show
-// yet.
+// WithOwnRecord returns the metadata plus an owner record that this member has just stored, which
+// listings may not show yet.
 func (meta Metadata) WithOwnRecord(c *OwnerRecord) Metadata {
 	if meta.IncludesRecord(c) {
 		return meta
@@ -132,10 +138,12 @@ func (meta Metadata) SameNames(other Metadata) bool {
 	return slices.EqualFunc(meta.Listed, other.Listed, func(a, b archive.Object) bool { return a.Name == b.Name })
 }
 
-// HasRecord reports whether the listing contains an owner record of the timeline, even a damaged one.
+// HasRecord reports whether the listing contains an owner record of the timeline, even a damaged
+// one.
 func (meta Metadata) HasRecord(timeline string) bool { return len(meta.RecordObjects[timeline]) > 0 }
 
-// TimelinesWhere returns the sorted names of the timelines that have an owner record, and for which ok returns true.
+// TimelinesWhere returns the sorted names of the timelines that have an owner record, and for which
+// ok returns true.
 func (meta Metadata) TimelinesWhere(ok func(timeline string) bool) (names []string) {
 	for name := range meta.RecordObjects {
 		if ok(name) {
@@ -149,13 +157,14 @@ func (meta Metadata) TimelinesWhere(ok func(timeline string) bool) (names []stri
 // CurrentTimelines returns the timelines that have an owner record, except those in Historical.
 func (meta Metadata) CurrentTimelines() []string { return slices.Clone(meta.current) }
 
-// ActiveTimelines returns the result of CurrentTimelines without the timelines that an operator has retired.
+// ActiveTimelines returns the result of CurrentTimelines without the timelines that an operator has
+// retired.
 func (meta Metadata) ActiveTimelines() []string {
 	return slices.DeleteFunc(meta.CurrentTimelines(), func(name string) bool { return meta.Retired[name] })
 }
 
-// RecordsWithIdentity finds a cluster's own timelines. For each timeline, it returns the newest owner record that lists one
-// of these identity hashes. The newest record comes first.
+// RecordsWithIdentity finds a cluster's own timelines. For each timeline, it returns the newest
+// owner record that lists one of these identity hashes. The newest record comes first.
 func (meta Metadata) RecordsWithIdentity(identities []string) (out []*OwnerRecord) {
 	for _, c := range slices.Backward(slices.SortedStableFunc(slices.Values(meta.Records), (*OwnerRecord).compare)) {
 		named := slices.ContainsFunc(identities, func(w string) bool { return slices.Contains(c.IdentityHashes, w) })
@@ -166,8 +175,8 @@ func (meta Metadata) RecordsWithIdentity(identities []string) (out []*OwnerRecor
 	return out
 }
 
-// ConcurrentWritersOf returns the sorted names of the timelines that were written at the same time as this one, except
-// retired ones.
+// ConcurrentWritersOf returns the sorted names of the timelines that were written at the same time
+// as this one, except retired ones.
 func (meta Metadata) ConcurrentWritersOf(timeline string) (names []string) {
 	for p := range meta.ConcurrentWriters {
 		if i := slices.Index(p[:], timeline); i >= 0 && !meta.Retired[p[1-i]] {
@@ -178,9 +187,9 @@ func (meta Metadata) ConcurrentWritersOf(timeline string) (names []string) {
 	return names
 }
 
-// OriginOf returns the point from which a timeline was restored, or zero if it was not restored. If its owner record has
-// not been downloaded, the result comes from a marker, which says only that the timeline continues from the end of its
-// parent.
+// OriginOf returns the point from which a timeline was restored, or zero if it was not restored. If
+// its owner record has not been downloaded, the result comes from a marker, which says only that
+// the timeline continues from the end of its parent.
 func (meta Metadata) OriginOf(timeline string) Origin {
 	if c := meta.NewestRecord[timeline]; c != nil {
 		return c.Origin
@@ -191,8 +200,8 @@ func (meta Metadata) OriginOf(timeline string) Origin {
 	return Origin{}
 }
 
-// Ancestry returns the point from which a timeline was restored, then the point from which its parent was restored, and so
-// on.
+// Ancestry returns the point from which a timeline was restored, then the point from which its
+// parent was restored, and so on.
 func (meta Metadata) Ancestry(timeline string) (out []Origin) {
 	for o := meta.OriginOf(timeline); o.Timeline != "" && len(out) < len(meta.Listed); o = meta.OriginOf(o.Timeline) {
 		out = append(out, o)
@@ -200,7 +209,8 @@ func (meta Metadata) Ancestry(timeline string) (out []Origin) {
 	return out
 }
 
-// descendsFrom reports whether a timeline is a child of the timeline from, or a more distant descendant.
+// descendsFrom reports whether a timeline is a child of the timeline from, or a more distant
+// descendant.
 func (meta Metadata) descendsFrom(timeline, from string) bool {
 	for range meta.Listed { // bounded, because damaged owner records may form a cycle
 		if timeline = meta.OriginOf(timeline).Timeline; timeline == "" || timeline == from {
@@ -216,19 +226,22 @@ func (meta Metadata) children(timeline string) []string {
 	if meta.Historical[timeline] || meta.Retired[timeline] {
 		return meta.TimelinesWhere(isChild)
 	}
-	// A timeline becomes historical only after its parent, so the records of these children have been downloaded.
+	// A timeline becomes historical only after its parent, so the records of these children have
+	// been downloaded.
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(meta.NewestRecord)), func(name string) bool { return !isChild(name) })
 }
 
-// hasHadLeader reports whether an elected leader has stored an owner record for the timeline. A record with term 0 was
-// stored during an automatic restore, before any election, and may be left from an attempt that failed.
+// hasHadLeader reports whether an elected leader has stored an owner record for the timeline. A
+// record with term 0 was stored during an automatic restore, before any election, and may be left
+// from an attempt that failed.
 func (meta Metadata) hasHadLeader(timeline string) bool {
 	c := meta.NewestRecord[timeline]
 	return c == nil || c.Term > 0
 }
 
-// Descendants returns the children of a timeline, and those of its further descendants that are not historical. It omits
-// timelines whose cluster never had a leader. The descendants have replaced the timeline, unless its cluster still runs.
+// Descendants returns the children of a timeline, and those of its further descendants that are not
+// historical. It omits timelines whose cluster never had a leader. The descendants have replaced
+// the timeline, unless its cluster still runs.
 func (meta Metadata) Descendants(timeline string) []string {
 	if len(meta.children(timeline)) == 0 {
 		return nil
@@ -238,8 +251,9 @@ func (meta Metadata) Descendants(timeline string) []string {
 	})
 }
 
-// Successor returns the timeline of a restored cluster that has replaced the cluster of t, or "". If t has no data, the
-// successor is not a child of t: the later restore has skipped t, and has started from t's parent again.
+// Successor returns the timeline of a restored cluster that has replaced the cluster of t, or "".
+// If t has no data, the successor is not a child of t: the later restore has skipped t, and has
+// started from t's parent again.
 func (meta Metadata) Successor(t *TimelineObjects) string {
 	if t.NewestObject() == nil {
 		own := meta.recordStoredAt(t.Name)
@@ -259,17 +273,17 @@ func (meta Metadata) Successor(t *TimelineObjects) string {
 	return ""
 }
 
-// HasNewerRestoreAttempt reports whether an automatic restore has acquired a child of the timeline since the timeline's own
-// newest owner record, and has elected no leader. The timeline's leader then stores its record again, to show that it has
-// not been replaced.
+// HasNewerRestoreAttempt reports whether an automatic restore has acquired a child of the timeline
+// since the timeline's own newest owner record, and has elected no leader. The timeline's leader
+// then stores its record again, to show that it has not been replaced.
 func (meta Metadata) HasNewerRestoreAttempt(timeline string) bool {
 	return slices.ContainsFunc(meta.children(timeline), func(child string) bool {
 		return !meta.hasHadLeader(child) && !meta.recordStoredAt(timeline).After(meta.recordStoredAt(child))
 	})
 }
 
-// recordStoredAt returns when the newest owner record of a timeline was stored, by the bucket's clock. It is zero if there
-// is none.
+// recordStoredAt returns when the newest owner record of a timeline was stored, by the bucket's
+// clock. It is zero if there is none.
 func (meta Metadata) recordStoredAt(timeline string) (at time.Time) {
 	for _, o := range meta.RecordObjects[timeline] {
 		if o.Modified.After(at) {
@@ -279,27 +293,29 @@ func (meta Metadata) recordStoredAt(timeline string) (at time.Time) {
 	return at
 }
 
-// IncludesRecord reports whether the owner record c, or a newer one of the same timeline, has been listed and downloaded.
+// IncludesRecord reports whether the owner record c, or a newer one of the same timeline, has been
+// listed and downloaded.
 func (meta Metadata) IncludesRecord(c *OwnerRecord) bool {
 	newest := meta.NewestRecord[c.Timeline]
 	return newest != nil && newest.compare(c) >= 0
 }
 
-// Continues reports whether the timeline child has replaced t: it was restored from t with all of t's changes, and the two
-// were not written concurrently.
+// Continues reports whether the timeline child has replaced t: it was restored from t with all of
+// t's changes, and the two were not written concurrently.
 func (meta Metadata) Continues(child string, t *TimelineObjects) bool {
 	o := meta.OriginOf(child)
 	return o.Timeline == t.Name && t.newestRevision() <= o.Revision && !meta.ConcurrentWriters[PairOf(child, t.Name)]
 }
 
-// sharedWithConcurrentWriter reports whether a descendant of the timeline was written at the same time as the timeline
-// itself. The timeline's objects then also hold the history of that other cluster.
+// sharedWithConcurrentWriter reports whether a descendant of the timeline was written at the same
+// time as the timeline itself. The timeline's objects then also hold the history of that other
+// cluster.
 func (meta Metadata) sharedWithConcurrentWriter(timeline string) bool {
 	return slices.ContainsFunc(meta.ConcurrentWritersOf(timeline), func(other string) bool { return meta.descendsFrom(other, timeline) })
 }
 
-// NewTimelineObjects returns an empty TimelineObjects with the facts from the timeline's owner records. The caller adds the
-// listed objects.
+// NewTimelineObjects returns an empty TimelineObjects with the facts from the timeline's owner
+// records. The caller adds the listed objects.
 func (meta Metadata) NewTimelineObjects(timeline string) *TimelineObjects {
 	t := &TimelineObjects{Name: timeline, Origin: meta.OriginOf(timeline), Checksums: map[string]*Object{}, Unusable: map[string]bool{}, disowned: map[uint64]bool{},
 		listsSizes: slices.ContainsFunc(meta.RecordObjects[timeline], func(o archive.Object) bool { return o.Size > 0 })}
@@ -330,8 +346,8 @@ func (meta Metadata) retentionOf(timeline string) time.Duration {
 	return newest.Retention
 }
 
-// RestoreCandidates returns the active timelines that a restore might read if it is asked for the newest continuation of
-// the timeline named line. If line is "", it returns all active timelines.
+// RestoreCandidates returns the active timelines that a restore might read if it is asked for the
+// newest continuation of the timeline named line. If line is "", it returns all active timelines.
 func (meta Metadata) RestoreCandidates(line string) []string {
 	return slices.DeleteFunc(meta.ActiveTimelines(), func(name string) bool {
 		return line != "" && name != line && meta.OriginOf(name).FollowedTimeline != line && !meta.descendsFrom(name, line)

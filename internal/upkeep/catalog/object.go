@@ -16,14 +16,15 @@ import (
 )
 
 const (
-	// BasesDir and ChunksDir follow a timeline's name in the names of its base backups and its log chunks.
+	// BasesDir and ChunksDir follow a timeline's name in the names of its base backups and its log
+	// chunks.
 	BasesDir, ChunksDir = "/base/", "/log/"
 	encryptedSuffix     = ".enc"
-	// ChecksumSuffix ends the name of a base backup's checksum object, which is written once the backup has been read back
-	// and verified.
+	// ChecksumSuffix ends the name of a base backup's checksum object, which is written once the
+	// backup has been read back and verified.
 	ChecksumSuffix = ".sha256"
-	// SuspectSuffix ends the name of a marker which says that base backups may contain a wrong value. The rest of the name
-	// is the highest log index that it applies to.
+	// SuspectSuffix ends the name of a marker which says that base backups may contain a wrong
+	// value. The rest of the name is the highest log index that it applies to.
 	SuspectSuffix = ".doubt"
 )
 
@@ -33,26 +34,28 @@ type ObjectKind string
 const (
 	Base  ObjectKind = "base"  // a full backup of the state
 	Chunk ObjectKind = "chunk" // consecutive raft log entries
-	// VirtualBase is never stored. In a plan, it takes the place of a base backup where the state comes from replaying the
-	// parent timeline up to the branch point.
+	// VirtualBase is never stored. In a plan, it takes the place of a base backup where the state
+	// comes from replaying the parent timeline up to the branch point.
 	VirtualBase ObjectKind = "inherited"
 )
 
-// Object describes a base backup or a log chunk in the archive. The object's name encodes all fields above Name, so a
-// bucket listing is enough to plan a restore.
+// Object describes a base backup or a log chunk in the archive. The object's name encodes all
+// fields above Name, so a bucket listing is enough to plan a restore.
 type Object struct {
 	Timeline string
 	Kind     ObjectKind
 	Key      EncryptionKeyID
-	// FirstIndex and Index are the log indexes of the oldest and the newest entry. They are equal for a base backup.
+	// FirstIndex and Index are the log indexes of the oldest and the newest entry. They are equal
+	// for a base backup.
 	FirstIndex, Index uint64
-	// Revision, Format and Chain describe the state after the newest entry. Chain is a prefix of the state's running hash
-	// of all applied changes. Fingerprint is the hash of the newest entry.
+	// Revision, Format and Chain describe the state after the newest entry. Chain is a prefix of
+	// the state's running hash of all applied changes. Fingerprint is the hash of the newest entry.
 	Revision           kv.Revision
 	Format             kv.Format
 	Chain, Fingerprint uint64
-	// At is the timestamp of the newest entry. Earliest and Latest are the lowest and the highest timestamp of all entries,
-	// and MaxClockStepBack is the largest decrease from one entry's timestamp to the next.
+	// At is the timestamp of the newest entry. Earliest and Latest are the lowest and the highest
+	// timestamp of all entries, and MaxClockStepBack is the largest decrease from one entry's
+	// timestamp to the next.
 	At, Earliest, Latest UnixNanos
 	MaxClockStepBack     time.Duration
 	Nonce                uint32 // differs between uploads, because encryption never gives the same bytes twice
@@ -75,10 +78,12 @@ func KeyIDOf(c archive.Cipher) EncryptionKeyID {
 	return EncryptionKeyID(binary.BigEndian.Uint32(sum[:]) | 1)
 }
 
-// UnixNanos is the timestamp of a log entry: the time at which the leader appended it, in nanoseconds since 1970.
+// UnixNanos is the timestamp of a log entry: the time at which the leader appended it, in
+// nanoseconds since 1970.
 type UnixNanos int64
 
-// TimeOf returns the timestamp of a log entry. It is 0 for the first entry of a cluster, which has none.
+// TimeOf returns the timestamp of a log entry. It is 0 for the first entry of a cluster, which has
+// none.
 func TimeOf(l *raft.Log) UnixNanos { return Nanos(l.AppendedAt) }
 
 // Nanos converts t, and clamps it to the years 1970 to 2200 so that differences cannot overflow.
@@ -88,8 +93,9 @@ func Nanos(t time.Time) UnixNanos {
 
 func (n UnixNanos) Time() time.Time { return time.Unix(0, int64(n)).UTC() }
 
-// Fingerprint returns a hash that identifies a log entry across clusters. The logs of different clusters may have entries
-// with the same index and term, but not with the same data in the same nanosecond.
+// Fingerprint returns a hash that identifies a log entry across clusters. The logs of different
+// clusters may have entries with the same index and term, but not with the same data in the same
+// nanosecond.
 func Fingerprint(l *raft.Log) uint64 {
 	h := sha256.New()
 	fmt.Fprintln(h, l.Index, l.Term, int64(TimeOf(l)))
@@ -97,10 +103,12 @@ func Fingerprint(l *raft.Log) uint64 {
 	return binary.BigEndian.Uint64(h.Sum(nil))
 }
 
-// ChainPrefix returns the first 8 bytes of a state's running hash, which is the part that object names record.
+// ChainPrefix returns the first 8 bytes of a state's running hash, which is the part that object
+// names record.
 func ChainPrefix(sum []byte) uint64 { return binary.BigEndian.Uint64(sum) }
 
-// NewObject describes a base backup or a chunk that ends with the log entry last. st is the state after that entry.
+// NewObject describes a base backup or a chunk that ends with the log entry last. st is the state
+// after that entry.
 func NewObject(timeline string, k ObjectKind, key EncryptionKeyID, st store.State, last *raft.Log) *Object {
 	var nonce [4]byte
 	rand.Read(nonce[:])
@@ -109,7 +117,8 @@ func NewObject(timeline string, k ObjectKind, key EncryptionKeyID, st store.Stat
 		Chain: ChainPrefix(st.Chain[:]), Fingerprint: Fingerprint(last), At: at, Earliest: at, Latest: at, Nonce: binary.BigEndian.Uint32(nonce[:])}
 }
 
-// MatchesState reports whether st has the index, the revision and the running hash that the name of o records for its end.
+// MatchesState reports whether st has the index, the revision and the running hash that the name of
+// o records for its end.
 func (o *Object) MatchesState(st store.State) bool {
 	return st.Index == o.Index && st.Revision == o.Revision && ChainPrefix(st.Chain[:]) == o.Chain
 }
@@ -121,13 +130,14 @@ func (o *Object) Point() archive.Point {
 	return archive.Point{Revision: o.Revision, Time: o.At.Time()}
 }
 
-// ChunkNamePrefix returns a name that sorts just before those of the chunks that end at index. Each directory gets the
-// chunks of 10,000 entries.
+// ChunkNamePrefix returns a name that sorts just before those of the chunks that end at index. Each
+// directory gets the chunks of 10,000 entries.
 func ChunkNamePrefix(timeline string, index uint64) string {
 	return fmt.Sprintf("%s%s%016d/%020d", timeline, ChunksDir, index/10_000, index)
 }
 
-// SuspectMarkerName returns the name of the marker which says that the base backups up to index may contain a wrong value.
+// SuspectMarkerName returns the name of the marker which says that the base backups up to index may
+// contain a wrong value.
 func SuspectMarkerName(timeline string, index uint64) string {
 	return fmt.Sprintf("%s%s%020d%s", timeline, BasesDir, index, SuspectSuffix)
 }
@@ -147,7 +157,8 @@ func (o *Object) MakeName() string {
 
 var nameSeparators = strings.NewReplacer("_", " ", ".", " ")
 
-// ParseObject decodes the name of a listed object. It returns nil if the name is not that of a base backup or a chunk.
+// ParseObject decodes the name of a listed object. It returns nil if the name is not that of a base
+// backup or a chunk.
 func ParseObject(listed archive.Object) *Object {
 	o := &Object{Name: listed.Name, Size: listed.Size, Modified: listed.Modified}
 	o.Timeline, _, _ = strings.Cut(o.Name, "/")

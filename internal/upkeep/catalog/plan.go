@@ -17,8 +17,9 @@ import (
 // AnyIndex is passed as the highest allowed log index of a base backup if any backup will do.
 const AnyIndex = math.MaxUint64
 
-// Plan says how to restore one point of a timeline: load Base, and replay Chunks. The replay ends with the entry at Index.
-// If Revision is not 0, it ends as soon as the state has reached that revision.
+// Plan says how to restore one point of a timeline: load Base, and replay Chunks. The replay ends
+// with the entry at Index. If Revision is not 0, it ends as soon as the state has reached that
+// revision.
 type Plan struct {
 	Timeline *TimelineObjects
 	Base     *Object
@@ -37,13 +38,15 @@ func (p *Plan) Stages() (stages []*Plan) {
 	return stages
 }
 
-// FirstStage returns the part of the plan in the oldest timeline, which begins with a real base backup.
+// FirstStage returns the part of the plan in the oldest timeline, which begins with a real base
+// backup.
 func (p *Plan) FirstStage() *Plan { return p.Stages()[0] }
 
 // LastObject returns the plan's last chunk, or its base backup if it has no chunks.
 func (p *Plan) LastObject() *Object { return cmp.Or(Last(p.Chunks), p.Base) }
 
-// Extend appends a newly uploaded chunk to a plan for the newest data, unless the plan already covers its entries.
+// Extend appends a newly uploaded chunk to a plan for the newest data, unless the plan already
+// covers its entries.
 func (p *Plan) Extend(o *Object) {
 	if o.Index > p.Index {
 		p.Chunks, p.Index = append(p.Chunks, o), o.Index
@@ -59,8 +62,9 @@ func (p *Plan) Objects() []*Object {
 	return objects
 }
 
-// planUntil returns the plan with the shortest replay. It begins with the newest base backup that usable accepts, and ends
-// with the first object that done accepts. usable must accept the range's first base backup.
+// planUntil returns the plan with the shortest replay. It begins with the newest base backup that
+// usable accepts, and ends with the first object that done accepts. usable must accept the range's
+// first base backup.
 func (s *RestorableRange) planUntil(t *TimelineObjects, usable, done func(*Object) bool) *Plan {
 	p := &Plan{Timeline: t}
 	for _, b := range s.bases {
@@ -85,15 +89,16 @@ func (s *RestorableRange) planUntil(t *TimelineObjects, usable, done func(*Objec
 	return p
 }
 
-// planToIndex returns the plan that ends at the log index, and begins with a base backup whose index is at most latestBase.
+// planToIndex returns the plan that ends at the log index, and begins with a base backup whose
+// index is at most latestBase.
 func (s *RestorableRange) planToIndex(t *TimelineObjects, index, latestBase uint64) *Plan {
 	p := s.planUntil(t, func(b *Object) bool { return b.Index <= latestBase }, func(o *Object) bool { return o.Index >= index })
 	p.Index = index
 	return p
 }
 
-// PlanNewest returns the plan that restores the newest data of a timeline, or nil if a missing object makes that
-// impossible.
+// PlanNewest returns the plan that restores the newest data of a timeline, or nil if a missing
+// object makes that impossible.
 func PlanNewest(t *TimelineObjects) *Plan {
 	if s := Last(t.RestorableRanges()); s != nil && (t.NewestObject() == nil || s.LastObject().Index >= t.NewestObject().Index) {
 		return s.planToIndex(t, s.LastObject().Index, AnyIndex)
@@ -101,7 +106,8 @@ func PlanNewest(t *TimelineObjects) *Plan {
 	return nil
 }
 
-// planBranchPoint returns the plan that restores t up to the point at which a child with the origin o branches off, or nil.
+// planBranchPoint returns the plan that restores t up to the point at which a child with the origin
+// o branches off, or nil.
 func planBranchPoint(t *TimelineObjects, o Origin) *Plan {
 	for _, s := range t.RestorableRanges() {
 		if s.bases[0].Index <= o.BranchPoint.MaxBaseIndex() && o.BranchPoint.Index <= s.LastObject().Index {
@@ -115,7 +121,8 @@ func planBranchPoint(t *TimelineObjects, o Origin) *Plan {
 	return nil
 }
 
-// planRevision returns the plan that restores t up to the revision rev, or nil if t does not have that revision.
+// planRevision returns the plan that restores t up to the revision rev, or nil if t does not have
+// that revision.
 func planRevision(t *TimelineObjects, rev kv.Revision) *Plan {
 	for _, s := range t.RestorableRanges() {
 		if s.Span().From.Revision <= rev && rev <= s.LastObject().Revision {
@@ -130,8 +137,9 @@ func planRevision(t *TimelineObjects, rev kv.Revision) *Plan {
 // EntryReader calls fn with each entry of a chunk.
 type EntryReader func(o *Object, fn func(*raft.Log)) error
 
-// PlanTime plans to restore up to the entry whose timestamp is closest to at, but not later. Unlike the first or the last
-// entry with a suitable timestamp, that entry is also the right one if some leader's clock was far off.
+// PlanTime plans to restore up to the entry whose timestamp is closest to at, but not later. Unlike
+// the first or the last entry with a suitable timestamp, that entry is also the right one if some
+// leader's clock was far off.
 func PlanTime(t *TimelineObjects, at UnixNanos, entries EntryReader) (*Plan, error) {
 	var best struct {
 		in    *RestorableRange
@@ -171,8 +179,8 @@ func PlanTime(t *TimelineObjects, at UnixNanos, entries EntryReader) (*Plan, err
 // WantsNewest reports whether src asks for the newest data, and not for a revision or a time.
 func WantsNewest(src archive.Source) bool { return src.Revision == 0 && src.Time.IsZero() }
 
-// PlanFor returns the plan for the revision or time that src asks for. ancestors is the result of Catalog.WithAncestors.
-// The plan is nil if none of those timelines has that point.
+// PlanFor returns the plan for the revision or time that src asks for. ancestors is the result of
+// Catalog.WithAncestors. The plan is nil if none of those timelines has that point.
 func PlanFor(ancestors []Ancestor, src archive.Source, entries EntryReader) (p *Plan, err error) {
 	for i, t := range ancestors {
 		switch {
@@ -196,15 +204,15 @@ func PlanFor(ancestors []Ancestor, src archive.Source, entries EntryReader) (p *
 	return p, err
 }
 
-// beginsAfter reports whether the timestamp of the timeline's first entry after its branch point is known, and is later
-// than at.
+// beginsAfter reports whether the timestamp of the timeline's first entry after its branch point is
+// known, and is later than at.
 func (c *TimelineObjects) beginsAfter(at time.Time) bool {
 	s := c.RestorableRanges()
 	return len(s) > 0 && s[0].bases[0].Kind == VirtualBase && at.Before(s[0].Span().From.Time)
 }
 
-// restorableSpans returns the spans of revisions and times that can be restored from a timeline and its ancestors, oldest
-// first.
+// restorableSpans returns the spans of revisions and times that can be restored from a timeline and
+// its ancestors, oldest first.
 func restorableSpans(ancestors []Ancestor) (spans []archive.Span) {
 	for i, t := range slices.Backward(ancestors) {
 		for _, s := range t.RestorableRanges() {
@@ -220,8 +228,8 @@ func restorableSpans(ancestors []Ancestor) (spans []archive.Span) {
 	return spans
 }
 
-// ExplainNoPlan returns the error that tells the user why PlanFor has found no plan. damage is the error of the first
-// object that turned out to be unusable, or nil.
+// ExplainNoPlan returns the error that tells the user why PlanFor has found no plan. damage is the
+// error of the first object that turned out to be unusable, or nil.
 func ExplainNoPlan(ancestors []Ancestor, src archive.Source, damage error) error {
 	before := func(p archive.Point) bool {
 		return WantsNewest(src) || p.Revision < src.Revision || p.Time.Before(src.Time)
@@ -251,7 +259,8 @@ func ExplainNoPlan(ancestors []Ancestor, src archive.Source, damage error) error
 	return fmt.Errorf("%w: %w; %sthe newest point that can be restored is %v", archive.ErrNoPoint, why, earlier, spans[len(spans)-1].To)
 }
 
-// explainGap returns a clause for an error message that says why the points just after p cannot be restored.
+// explainGap returns a clause for an error message that says why the points just after p cannot be
+// restored.
 func explainGap(ancestors []Ancestor, p archive.Point) string {
 	for i, t := range ancestors {
 		if i > 0 && p.Revision == t.sharedUpTo.Revision {

@@ -7,19 +7,20 @@ import (
 	"time"
 )
 
-// This file applies the retention policy. It decides which objects a leader deletes from the archive, and which timelines
-// it marks as historical. timeline/prune.go carries that out.
+// This file applies the retention policy. It decides which objects a leader deletes from the
+// archive, and which timelines it marks as historical. timeline/prune.go carries that out.
 
-// QuietPeriod is how long the archive must show no activity of a running cluster before empty members restore from it
-// automatically.
+// QuietPeriod is how long the archive must show no activity of a running cluster before empty
+// members restore from it automatically.
 const QuietPeriod = 30 * time.Second
 
-// maxUnverifiedBaseAge is how long pruning keeps a base backup without a checksum, because its uploader may still be
-// verifying it.
+// maxUnverifiedBaseAge is how long pruning keeps a base backup without a checksum, because its
+// uploader may still be verifying it.
 const maxUnverifiedBaseAge = 24 * time.Hour
 
-// PruneActions are the changes that one round of pruning makes to an archive, in the order of the fields. That order never
-// leaves a base backup whose chunks have been deleted, even if pruning is interrupted.
+// PruneActions are the changes that one round of pruning makes to an archive, in the order of the
+// fields. That order never leaves a base backup whose chunks have been deleted, even if pruning is
+// interrupted.
 type PruneActions struct {
 	// Markers and Delete are the names of the markers to create, and of the objects to delete.
 	Markers     []string
@@ -28,8 +29,8 @@ type PruneActions struct {
 	Keep        map[string]bool // the names of objects that the truncations must not delete
 }
 
-// Truncation deletes the objects of a timeline that the base backup at Index makes unnecessary, and then the objects named
-// in DeleteLast.
+// Truncation deletes the objects of a timeline that the base backup at Index makes unnecessary, and
+// then the objects named in DeleteLast.
 type Truncation struct {
 	*TimelineObjects
 	Index      uint64
@@ -38,8 +39,8 @@ type Truncation struct {
 
 // PruneInput contains the facts from which Actions decides what a leader prunes from the archive.
 type PruneInput struct {
-	// Catalog contains the current timelines, the ancestors needed to restore their newest data, and the oldest ancestors
-	// of the leader's own timeline.
+	// Catalog contains the current timelines, the ancestors needed to restore their newest data,
+	// and the oldest ancestors of the leader's own timeline.
 	Catalog         *Catalog
 	OwnRecord       *OwnerRecord
 	OwnRecordListed bool // the bucket's listing already includes OwnRecord
@@ -49,13 +50,14 @@ type PruneInput struct {
 	Now         time.Time
 }
 
-// Actions keeps the newest verified base backup that is older than the retention, and deletes the objects before it. That
-// includes the ancestors that the leader's timeline continues, but those are kept for the longest retention that any of
-// them has recorded. It never deletes another branch or the objects which that branch needs, because they may be the only
-// copy of another cluster's data.
+// Actions keeps the newest verified base backup that is older than the retention, and deletes the
+// objects before it. That includes the ancestors that the leader's timeline continues, but those
+// are kept for the longest retention that any of them has recorded. It never deletes another branch
+// or the objects which that branch needs, because they may be the only copy of another cluster's
+// data.
 //
-// The retention counts from the newest upload. A timeline that records none, like those of v0.1.0, is never pruned by a
-// successor.
+// The retention counts from the newest upload. A timeline that records none, like those of v0.1.0,
+// is never pruned by a successor.
 func (e *PruneInput) Actions() (out PruneActions) {
 	meta, tip := e.Catalog.Metadata, e.Catalog.Find(e.OwnRecord.Timeline)
 	if tip == nil || meta.Retired[tip.Name] || meta.sharedWithConcurrentWriter(tip.Name) {
@@ -65,8 +67,8 @@ func (e *PruneInput) Actions() (out PruneActions) {
 	if e.Retention < 0 {
 		return out
 	}
-	// The member's clock and the bucket's must agree that a base backup is old, so that one clock that is far ahead deletes
-	// nothing.
+	// The member's clock and the bucket's must agree that a base backup is old, so that one clock
+	// that is far ahead deletes nothing.
 	now := e.Now
 	if written := tip.NewestObject().Modified; written.Before(now) {
 		now = written
@@ -90,8 +92,8 @@ func (e *PruneInput) Actions() (out PruneActions) {
 	return out
 }
 
-// historicalMarkers returns the names of the markers to create for those ancestors of tip that a restore of its newest data
-// no longer needs. The markers let readers skip these timelines.
+// historicalMarkers returns the names of the markers to create for those ancestors of tip that a
+// restore of its newest data no longer needs. The markers let readers skip these timelines.
 func (e *PruneInput) historicalMarkers(tip *TimelineObjects) (markers []string) {
 	meta, p := e.Catalog.Metadata, PlanNewest(tip)
 	if p == nil {
@@ -111,9 +113,9 @@ func (e *PruneInput) historicalMarkers(tip *TimelineObjects) (markers []string) 
 	return markers
 }
 
-// obsoleteRecords returns the names of the owner records to delete: the older records of the leader's timeline, and those
-// of earlier restores that never uploaded any data. If the cluster of such a restore still has a leader, that leader stores
-// its record again.
+// obsoleteRecords returns the names of the owner records to delete: the older records of the
+// leader's timeline, and those of earlier restores that never uploaded any data. If the cluster of
+// such a restore still has a leader, that leader stores its record again.
 func (e *PruneInput) obsoleteRecords() (names []string) {
 	meta, own := e.Catalog.Metadata, e.OwnRecord.Timeline
 	cutoff := meta.recordStoredAt(own).Add(-QuietPeriod)
@@ -136,8 +138,8 @@ func (e *PruneInput) obsoleteRecords() (names []string) {
 	return names
 }
 
-// neededObjects returns the names of the objects that pruning must keep. They restore the newest data of the leader's
-// timeline, or of a current timeline that is not its ancestor.
+// neededObjects returns the names of the objects that pruning must keep. They restore the newest
+// data of the leader's timeline, or of a current timeline that is not its ancestor.
 func (e *PruneInput) neededObjects() map[string]bool {
 	names := map[string]bool{}
 	for _, p := range e.NeededPlans {
@@ -150,10 +152,11 @@ func (e *PruneInput) neededObjects() map[string]bool {
 	return names
 }
 
-// prunedTogether returns tip and those of its ancestors to which its leader applies the retention, newest first. An element
-// is nil for a historical timeline whose objects have not been listed.
+// prunedTogether returns tip and those of its ancestors to which its leader applies the retention,
+// newest first. An element is nil for a historical timeline whose objects have not been listed.
 //
-// These timelines are pruned together, because a deleted timeline between two others would look like a fork.
+// These timelines are pruned together, because a deleted timeline between two others would look
+// like a fork.
 func (e *PruneInput) prunedTogether(tip *TimelineObjects) []*TimelineObjects {
 	meta := e.Catalog.Metadata
 	ancestors := []*TimelineObjects{tip}
@@ -170,14 +173,15 @@ func (e *PruneInput) prunedTogether(tip *TimelineObjects) []*TimelineObjects {
 	return ancestors
 }
 
-// baseOlderThan returns the newest usable base backup that is older than cutoff by both the bucket's clock and the
-// leader's, or nil.
+// baseOlderThan returns the newest usable base backup that is older than cutoff by both the
+// bucket's clock and the leader's, or nil.
 func (c *TimelineObjects) baseOlderThan(cutoff time.Time) *Object {
 	return Last(slices.DeleteFunc(c.UsableBases(), func(o *Object) bool { return o.Modified.After(cutoff) || o.At.Time().After(cutoff) }))
 }
 
-// truncateAncestors adds the truncations that delete everything before the newest base backup that is older than cutoff. It
-// deletes the oldest timelines first, because a missing timeline in the middle would look like a fork.
+// truncateAncestors adds the truncations that delete everything before the newest base backup that
+// is older than cutoff. It deletes the oldest timelines first, because a missing timeline in the
+// middle would look like a fork.
 func (e *PruneInput) truncateAncestors(out *PruneActions, ancestors []*TimelineObjects, cutoff time.Time) {
 	i := slices.IndexFunc(ancestors, func(t *TimelineObjects) bool { return t != nil && t.baseOlderThan(cutoff) != nil })
 	if i < 0 {
@@ -186,8 +190,8 @@ func (e *PruneInput) truncateAncestors(out *PruneActions, ancestors []*TimelineO
 	meta := e.Catalog.Metadata
 	for j := len(ancestors) - 1; j > i && ancestors[j] != nil; j-- {
 		t := ancestors[j]
-		// An older ancestor may be kept, for example because its retention is unknown. It would count as a branch again
-		// once its child is deleted, so it is retired.
+		// An older ancestor may be kept, for example because its retention is unknown. It would
+		// count as a branch again once its child is deleted, so it is retired.
 		if j == len(ancestors)-1 {
 			stranded, known := e.Catalog.orphanedAncestors(t.Name)
 			if !known {
@@ -217,9 +221,9 @@ func (c *TimelineObjects) hasAnyOf(keep map[string]bool) bool {
 	return false
 }
 
-// objectNamesOf returns what to delete from MetadataDir along with a timeline: first the markers that make it historical,
-// including those in newMarkers, and then its owner records. The records come last, because later rounds of pruning find
-// the markers only through them.
+// objectNamesOf returns what to delete from MetadataDir along with a timeline: first the markers
+// that make it historical, including those in newMarkers, and then its owner records. The records
+// come last, because later rounds of pruning find the markers only through them.
 func (meta Metadata) objectNamesOf(timeline string, newMarkers []string) (names []string) {
 	names = slices.Clone(newMarkers)
 	for _, o := range meta.Listed {
@@ -236,8 +240,8 @@ func (meta Metadata) objectNamesOf(timeline string, newMarkers []string) (names 
 	return names
 }
 
-// BaseNames returns the names of the objects that the truncation deletes among the base backups, in order: the checksums,
-// the backups, and the markers that call those backups suspect.
+// BaseNames returns the names of the objects that the truncation deletes among the base backups, in
+// order: the checksums, the backups, and the markers that call those backups suspect.
 func (c Truncation) BaseNames(keep map[string]bool) (names []string) {
 	for _, o := range c.Checksums {
 		if o.Index < c.Index && !keep[o.Name] {

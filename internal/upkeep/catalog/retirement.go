@@ -8,11 +8,13 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file decides which further timelines are retired together with those that an operator names. Retiring a timeline
-// makes its parent a branch again. That is right if the retired timeline is a test restore of production. It is wrong if
-// the parent is the same cluster before an automatic restore, so such parents are retired too.
+// This file decides which further timelines are retired together with those that an operator names.
+// Retiring a timeline makes its parent a branch again. That is right if the retired timeline is a
+// test restore of production. It is wrong if the parent is the same cluster before an automatic
+// restore, so such parents are retired too.
 
-// continuedParent returns the parent of the timeline child if child has replaced it with all of its changes, or "".
+// continuedParent returns the parent of the timeline child if child has replaced it with all of its
+// changes, or "".
 func (c *Catalog) continuedParent(child string) string {
 	name := c.Metadata.OriginOf(child).Timeline
 	if parent := c.Find(name); (parent != nil && c.Metadata.Continues(child, parent)) || (c.Listed[name] == nil && c.Metadata.Historical[name]) {
@@ -21,8 +23,8 @@ func (c *Catalog) continuedParent(child string) string {
 	return ""
 }
 
-// predecessors returns the unbroken chain of ancestors that a timeline continues, newest first. With selfOnly, the chain
-// ends at the first restore that was not automatic.
+// predecessors returns the unbroken chain of ancestors that a timeline continues, newest first.
+// With selfOnly, the chain ends at the first restore that was not automatic.
 func (c *Catalog) predecessors(name string, selfOnly bool) (names []string) {
 	for _, o := range c.Metadata.Ancestry(name) {
 		if name = c.continuedParent(name); name == "" || (selfOnly && !o.AutoRestored) {
@@ -33,8 +35,9 @@ func (c *Catalog) predecessors(name string, selfOnly bool) (names []string) {
 	return names
 }
 
-// continuedAncestors returns all ancestors that their child continues. Unlike predecessors, and like ContinuedTimelines, it
-// does not stop at an ancestor that was restored to an earlier point than its end.
+// continuedAncestors returns all ancestors that their child continues. Unlike predecessors, and
+// like ContinuedTimelines, it does not stop at an ancestor that was restored to an earlier point
+// than its end.
 func (c *Catalog) continuedAncestors(name string) (names []string) {
 	for _, o := range c.Metadata.Ancestry(name) {
 		if c.continuedParent(name) != "" {
@@ -47,16 +50,16 @@ func (c *Catalog) continuedAncestors(name string) (names []string) {
 
 // Retirement lists the further timelines that are affected when an operator retires some.
 type Retirement struct {
-	// Earlier are the timelines that the same clusters wrote before they restored themselves automatically. They are
-	// retired too. Children come before their parents.
+	// Earlier are the timelines that the same clusters wrote before they restored themselves
+	// automatically. They are retired too. Children come before their parents.
 	Earlier []string
-	// Undecided are the ancestors that become additional branches, and their predecessors. They are not retired, because
-	// only the operator knows which cluster they belong to.
+	// Undecided are the ancestors that become additional branches, and their predecessors. They are
+	// not retired, because only the operator knows which cluster they belong to.
 	Undecided []string
 }
 
-// Retire computes the effect of retiring the named timelines. It fails if a name is unknown, or if nothing would be left to
-// restore.
+// Retire computes the effect of retiring the named timelines. It fails if a name is unknown, or if
+// nothing would be left to restore.
 func (c *Catalog) Retire(names []string) (r Retirement, err error) {
 	after := *c
 	after.Metadata.Retired = maps.Clone(c.Metadata.Retired)
@@ -74,7 +77,8 @@ func (c *Catalog) Retire(names []string) (r Retirement, err error) {
 	if len(remaining) == 0 { // the operator wants a parent timeline to be the branch again
 		return r, nil
 	}
-	// Keep the predecessors of the remaining branches, and of restored clusters that have uploaded nothing yet.
+	// Keep the predecessors of the remaining branches, and of restored clusters that have uploaded
+	// nothing yet.
 	var kept []string
 	for _, name := range c.Metadata.TimelinesWhere(func(name string) bool {
 		return !retired[name] && ((c.Find(name) == nil && c.Metadata.hasHadLeader(name)) || slices.Contains(remaining, c.Find(name)))
@@ -100,8 +104,8 @@ func (c *Catalog) Retire(names []string) (r Retirement, err error) {
 	return r, nil
 }
 
-// withPredecessors extends names by the ancestors that would become branches, one after another, if the named timelines
-// were retired. It leaves out the timelines in stays.
+// withPredecessors extends names by the ancestors that would become branches, one after another, if
+// the named timelines were retired. It leaves out the timelines in stays.
 func (c *Catalog) withPredecessors(names []string, stays []string) []string {
 	for _, name := range names {
 		for _, earlier := range c.continuedAncestors(name) {
@@ -113,8 +117,9 @@ func (c *Catalog) withPredecessors(names []string, stays []string) []string {
 	return names
 }
 
-// Reinstate returns the retired predecessors whose retirement is undone together with that of the named timelines. These
-// are the timelines that the same clusters wrote before an automatic restore. None of them becomes a branch.
+// Reinstate returns the retired predecessors whose retirement is undone together with that of the
+// named timelines. These are the timelines that the same clusters wrote before an automatic
+// restore. None of them becomes a branch.
 func (c *Catalog) Reinstate(names []string) (earlier []string, err error) {
 	for _, name := range names {
 		if err := c.CheckTimelineExists(name); err != nil {
@@ -129,8 +134,8 @@ func (c *Catalog) Reinstate(names []string) (earlier []string, err error) {
 	return earlier, nil
 }
 
-// orphanedAncestors returns the ancestors that would become branches again if a timeline were deleted, oldest first. known
-// is false if the objects of an ancestor have not been listed.
+// orphanedAncestors returns the ancestors that would become branches again if a timeline were
+// deleted, oldest first. known is false if the objects of an ancestor have not been listed.
 func (c *Catalog) orphanedAncestors(name string) (names []string, known bool) {
 	for _, o := range c.Metadata.Ancestry(name) {
 		switch parent := c.Find(o.Timeline); {
@@ -139,7 +144,8 @@ func (c *Catalog) orphanedAncestors(name string) (names []string, known bool) {
 			return nil, false
 		case parent == nil:
 		case !c.Metadata.Continues(name, parent):
-			// The parent is not continued by this child, so deleting the child changes nothing for it or for its ancestors.
+			// The parent is not continued by this child, so deleting the child changes nothing for
+			// it or for its ancestors.
 			return names, true
 		default:
 			names = slices.Insert(names, 0, parent.Name)

@@ -6,8 +6,9 @@ import (
 	"github.com/replkv/replkv/internal/member/datadir"
 )
 
-// RevisionUpperBound returns a revision above all revisions that the clusters in the archive have issued, as far as their
-// owner records and objects show. It is above the archived revisions even if clocks are wrong.
+// RevisionUpperBound returns a revision above all revisions that the clusters in the archive have
+// issued, as far as their owner records and objects show. It is above the archived revisions even
+// if clocks are wrong.
 func (c *Catalog) RevisionUpperBound(now time.Time) datadir.Reach {
 	highest := datadir.Reach{Millis: now.UnixMilli()}
 	note := func(r datadir.Reach) { highest.Revision = max(highest.Revision, r.Founded().At(now).Revision) }

@@ -1,5 +1,5 @@
-// Package certificate watches the certificate that a member presents to its peers. It warns if they will
-// refuse it, and before it expires.
+// Package certificate watches the certificate that a member presents to its peers. It warns if they
+// will refuse it, and before it expires.
 package certificate
 
 import (
@@ -36,8 +36,8 @@ func NewWatch(id string, s Settings, log *slog.Logger, board *failing.Board) *Wa
 	return &Watch{id: id, settings: s, log: log, failing: board}
 }
 
-// Expiry returns when the first certificate expires, and how long before that the warnings begin. Both are zero
-// if there is none.
+// Expiry returns when the first certificate expires, and how long before that the warnings begin.
+// Both are zero if there is none.
 func (w *Watch) Expiry() (at time.Time, warning time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -57,8 +57,9 @@ func (w *Watch) Fault() string {
 	return w.fault
 }
 
-// Check warns if the other members will refuse a certificate, and remembers the reason. It is not an error,
-// because the files may be corrected while the member runs, and the others may trust more authorities.
+// Check warns if the other members will refuse a certificate, and remembers the reason. It is not
+// an error, because the files may be corrected while the member runs, and the others may trust more
+// authorities.
 func (w *Watch) Check(own *tls.Certificate) {
 	why, err := "", w.settings.check(w.id, own)
 	if err != nil {

@@ -1,4 +1,5 @@
-// Package compactor decides when to compact the history, by its age or its length, and when to truncate the log, by its size.
+// Package compactor decides when to compact the history, by its age or its length, and when to
+// truncate the log, by its size.
 //
 // Log entries contain the proposer's wall clock time, which may be wrong. The compactor trusts that
 // time only within bounds set by its own monotonic clock.
@@ -92,7 +93,8 @@ func (h *compactor) aged(now time.Time) (kv.Revision, error) {
 // unixMillis converts a time to the format used in log entries. Times before 1970 become 0.
 func unixMillis(t time.Time) uint64 { return uint64(max(0, t.UnixMilli())) }
 
-// Run compacts while this member is the leader, until ctx is done. It checks often enough, unless Interval is set, that history is kept at most 10% longer than configured.
+// Run compacts while this member is the leader, until ctx is done. It checks often enough, unless
+// Interval is set, that history is kept at most 10% longer than configured.
 func Run(ctx context.Context, cfg Config) {
 	h := &compactor{cfg: cfg}
 	age, revisions := h.cfg.Age, h.cfg.Revisions
@@ -122,9 +124,10 @@ func Run(ctx context.Context, cfg Config) {
 
 const notCompacted = "could not compact history"
 
-// catchUp compacts what was due when the stored state was written, if this member becomes the leader within a time. Otherwise
-// a program that ends before the first look would never compact. The rest waits for that look, so watches that were
-// nearly up to date can resume after a long downtime.
+// catchUp compacts what was due when the stored state was written, if this member becomes the
+// leader within a time. Otherwise a program that ends before the first look would never compact.
+// The rest waits for that look, so watches that were nearly up to date can resume after a long
+// downtime.
 func (h *compactor) catchUp(ctx context.Context, within time.Duration) (err error) {
 	stored, target := &h.cfg.Stored, kv.Revision(0)
 	if age := uint64(h.cfg.Age.Milliseconds()); h.cfg.Age > 0 {
@@ -147,7 +150,8 @@ func (h *compactor) catchUp(ctx context.Context, within time.Duration) (err erro
 	return err
 }
 
-// tooMany returns the revision up to which st has more history than Revisions, if that is worth a log entry, or 0.
+// tooMany returns the revision up to which st has more history than Revisions, if that is worth a
+// log entry, or 0.
 func (h *compactor) tooMany(st *store.State) kv.Revision {
 	if n := kv.Revision(h.cfg.Revisions); n > 0 && st.Revision-n >= st.Compacted+max(1, n/10) {
 		return st.Revision - n

@@ -23,8 +23,8 @@ type Log struct {
 	due   *wait.Chore
 }
 
-// NewLog returns a Log with the limit replkv.Config.SnapshotLogBytes. It begins with the size of the entries that
-// exist, so that a member that restarts often still truncates its log.
+// NewLog returns a Log with the limit replkv.Config.SnapshotLogBytes. It begins with the size of
+// the entries that exist, so that a member that restarts often still truncates its log.
 func NewLog(limit, existing int64, disk Disk) *Log {
 	l := &Log{limit: limit, disk: disk, due: wait.NewChore()}
 	l.bytes.Store(existing)

@@ -9,8 +9,8 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// This file has all advice about members that are down or missing. A member's verdict, the command's report and the page
-// only print it, so they cannot contradict each other.
+// This file has all advice about members that are down or missing. A member's verdict, the
+// command's report and the page only print it, so they cannot contradict each other.
 
 // absent is a member that does not answer, or whose store has stopped.
 type absent struct {
@@ -42,7 +42,8 @@ func (a absent) whenDown() string {
 	return a.fault.advice(a.id, a.addr)
 }
 
-// whenStopped is the advice for a member that err has stopped. restore says how to restore a backup.
+// whenStopped is the advice for a member that err has stopped. restore says how to restore a
+// backup.
 func (a absent) whenStopped(err error, restore string) string {
 	corrupt := errors.Is(err, kv.ErrCorrupt)
 	switch {
@@ -66,7 +67,8 @@ func (a absent) whenStopped(err error, restore string) string {
 	return "restart " + a.name
 }
 
-// forQuorum is the advice for a cluster that lacks these voters. lost is true if the others are too few.
+// forQuorum is the advice for a cluster that lacks these voters. lost is true if the others are too
+// few.
 func forQuorum(voters []absent, lost bool) string {
 	var stopped, steps []string
 	var noun string // "member" if the names have it

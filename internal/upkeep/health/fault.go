@@ -10,8 +10,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// Fault says why a member that is running does not answer. It is "" if nothing shows that the member runs. Its
-// values are part of a member's status.
+// Fault says why a member that is running does not answer. It is "" if nothing shows that the
+// member runs. Its values are part of a member's status.
 type Fault string
 
 // These are the faults of a running member.
@@ -76,7 +76,8 @@ func (f Fault) text() string {
 	}[f]
 }
 
-// advice says what to do about the fault of the member id, whose address is addr. It is "" if text is.
+// advice says what to do about the fault of the member id, whose address is addr. It is "" if text
+// is.
 func (f Fault) advice(id, addr string) string {
 	switch f {
 	case FaultSecret:

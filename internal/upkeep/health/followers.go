@@ -22,7 +22,8 @@ type Leading struct {
 	CrowdedZone string // see autopilot.CrowdedZone
 }
 
-// Report returns the worst problem that the leader tells its followers, and the members that do not answer it.
+// Report returns the worst problem that the leader tells its followers, and the members that do not
+// answer it.
 func (l *Leading) Report() (problem Problem, down []string) {
 	var lagging Problem
 	voters := 0

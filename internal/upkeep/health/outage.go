@@ -48,7 +48,8 @@ func LogOutages(ctx context.Context, m Member, timeout time.Duration, log *slog.
 	}
 }
 
-// logOutage returns false for a member that has not joined a cluster yet, because that is logged elsewhere.
+// logOutage returns false for a member that has not joined a cluster yet, because that is logged
+// elsewhere.
 func logOutage(f *Facts, lost time.Duration, log *slog.Logger) bool {
 	v := f.voters()
 	if v.All == 0 {

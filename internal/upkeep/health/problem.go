@@ -12,7 +12,8 @@ type Problem struct {
 	Text   string
 }
 
-// ProblemKind is what a follower's verdict and advice depend on. It treats a kind that it does not know as ProblemOther.
+// ProblemKind is what a follower's verdict and advice depend on. It treats a kind that it does not
+// know as ProblemOther.
 type ProblemKind uint32
 
 // These numbers are part of the protocol between members.
@@ -25,7 +26,8 @@ const (
 	ProblemLateExpiry ProblemKind = 6 // leases wait too long for their deletion
 )
 
-// Releases before v0.4.0 send no kind, and look for these words in the text. So the words must never change.
+// Releases before v0.4.0 send no kind, and look for these words in the text. So the words must
+// never change.
 const (
 	storesNothing = " stores no entries, because it waits for a repair and its disk is full"
 	fewStore      = "too few voters store entries"
@@ -59,5 +61,6 @@ func (p Problem) WithKind() Problem {
 
 func (p Problem) aboutRoom() bool { return p.Kind == ProblemNoRoom || p.Kind == ProblemFewStore }
 
-// AboutRoom reports whether the reason of a verdict, as the command and the page get it, names a member that refuses entries.
+// AboutRoom reports whether the reason of a verdict, as the command and the page get it, names a
+// member that refuses entries.
 func AboutRoom(reason string) bool { return strings.Contains(reason, storesNothing) }

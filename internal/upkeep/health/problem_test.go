@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// TestProblems pins the texts that earlier releases parse. A follower must reach the same verdict from the text alone,
-// and from the kind with any other text.
+// TestProblems pins the texts that earlier releases parse. A follower must reach the same verdict
+// from the text alone, and from the kind with any other text.
 func TestProblems(t *testing.T) {
 	const full = "member b stores no entries, because it waits for a repair and its disk is full"
 	for _, c := range []struct {

@@ -179,7 +179,8 @@ func (r *Report) notServing(v Voters) {
 	}
 }
 
-// aboutMember begins a problem with the name of its member. The reason of a verdict may begin with that name already.
+// aboutMember begins a problem with the name of its member. The reason of a verdict may begin with
+// that name already.
 func aboutMember(id, problem string) string {
 	name := "member " + id
 	if strings.HasPrefix(problem, name+" ") {
@@ -270,7 +271,8 @@ func (r *Report) upgradeAdvice() string {
 	return fmt.Sprintf("all members know format %d; %s, run: replkv upgrade", newest, noWayBack)
 }
 
-// addArchive adds the leader's archive to a report. Only a survey can see that the leader alone has none.
+// addArchive adds the leader's archive to a report. Only a survey can see that the leader alone has
+// none.
 func (c *cluster) addArchive(r *Report) {
 	leader := c.leader()
 	if a := leader.GetArchive(); a != nil {

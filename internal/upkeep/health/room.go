@@ -7,7 +7,8 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// This file has the reasons and the advice about members that wait for a repair, and lack the disk space for it.
+// This file has the reasons and the advice about members that wait for a repair, and lack the disk
+// space for it.
 
 // Shortage is described by datadir.Shortage.
 type Shortage struct {
@@ -17,7 +18,8 @@ type Shortage struct {
 	Deletable []string
 }
 
-// roomProblem returns the leader's problem with followers that refuse entries, if any. down lists those that do not answer.
+// roomProblem returns the leader's problem with followers that refuse entries, if any. down lists
+// those that do not answer.
 func (l *Leading) roomProblem(down []string) (problem Problem) {
 	var storing Voters
 	for i := range l.Members {

@@ -20,12 +20,14 @@ type Survey struct {
 	Failures map[string]dial.Reason              // why there is no response, by address
 	Expiry   time.Duration                       // certificates that expire within this time are a problem
 
-	// Suggest returns a command line for the operator to paste, and GiveSecret names the ways to give a secret.
+	// Suggest returns a command line for the operator to paste, and GiveSecret names the ways to
+	// give a secret.
 	Suggest    func(command string, args ...string) string
 	GiveSecret string
 }
 
-// either returns the advice that works for this cluster. replkv-etcd leaves members and keys to etcdctl.
+// either returns the advice that works for this cluster. replkv-etcd leaves members and keys to
+// etcdctl.
 func (s *Survey) either(replkv, etcd string) string {
 	if s.Table().GetRunsEtcd() {
 		return etcd
@@ -68,7 +70,8 @@ func (s *Survey) serves() bool {
 	return slices.ContainsFunc(s.sorted(), (*replkvv1.StatusResponse).GetReady)
 }
 
-// Outage returns why the members that answer serve no calls. It is empty if they do, or if none answers.
+// Outage returns why the members that answer serve no calls. It is empty if they do, or if none
+// answers.
 func (s *Survey) Outage() (reasons []string) {
 	if len(s.Answers) == 0 || s.serves() {
 		return nil
@@ -82,8 +85,8 @@ func (s *Survey) Outage() (reasons []string) {
 	return reasons
 }
 
-// cluster is a survey without the responses from members of other clusters. After a recovery, an old member
-// that was thought to be lost may have come back.
+// cluster is a survey without the responses from members of other clusters. After a recovery, an
+// old member that was thought to be lost may have come back.
 type cluster struct {
 	Survey
 	strangers map[string]Fault // by address
@@ -116,7 +119,8 @@ func (s *Survey) clusterOf(table *replkvv1.StatusResponse) *cluster {
 	return c
 }
 
-// ClusterText formats the ID of a cluster. It returns "" for that of a member that has not joined one.
+// ClusterText formats the ID of a cluster. It returns "" for that of a member that has not joined
+// one.
 func ClusterText(id []byte) string {
 	if slices.ContainsFunc(id, func(b byte) bool { return b != 0 }) {
 		return hex.EncodeToString(id)
@@ -124,9 +128,9 @@ func ClusterText(id []byte) string {
 	return ""
 }
 
-// full returns the response of a member whose full disk causes writes to be refused, or nil. A full disk
-// on the leader is enough. Full disks on other members matter only if the remaining members are not
-// a majority.
+// full returns the response of a member whose full disk causes writes to be refused, or nil. A full
+// disk on the leader is enough. Full disks on other members matter only if the remaining members
+// are not a majority.
 func (s *Survey) full() *replkvv1.StatusResponse {
 	full := slices.DeleteFunc(s.sorted(), func(res *replkvv1.StatusResponse) bool { return res.GetDisk() != "full" })
 	if leader := s.leader(); leader.GetDisk() == "full" {
@@ -137,7 +141,8 @@ func (s *Survey) full() *replkvv1.StatusResponse {
 	return full[len(full)-1]
 }
 
-// seenFault returns the fault that the leader sees in a member or, if there is no leader, that another one sees.
+// seenFault returns the fault that the leader sees in a member or, if there is no leader, that
+// another one sees.
 func (s *Survey) seenFault(id string) Fault {
 	views := s.sorted()
 	if leader := s.leader(); leader != nil {

@@ -2,8 +2,8 @@ package health
 
 import "strings"
 
-// Topic is the anchor of the section of docs/troubleshooting.md that belongs to an advice. Released programs print
-// these, so none may be removed from that page.
+// Topic is the anchor of the section of docs/troubleshooting.md that belongs to an advice. Released
+// programs print these, so none may be removed from that page.
 type Topic string
 
 // These are the topics.
@@ -93,7 +93,8 @@ func (a absent) topic() Topic {
 	return TopicDown
 }
 
-// topicOfOutage prefers a mistake in the settings of a voter that runs, because nothing is lost then.
+// topicOfOutage prefers a mistake in the settings of a voter that runs, because nothing is lost
+// then.
 func topicOfOutage(voters []absent) Topic {
 	for _, a := range voters {
 		if t := a.topic(); t != TopicDown && t != TopicLostDisk {

@@ -12,8 +12,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file draws the conclusions from a comparison of the data that has found no difference. They depend on who has
-// taken part.
+// This file draws the conclusions from a comparison of the data that has found no difference. They
+// depend on who has taken part.
 
 // agreement sums up the rounds of such a comparison.
 type agreement struct {
@@ -66,7 +66,8 @@ func (a *agreement) acceptable() bool {
 	})
 }
 
-// agreed acts on an agreement that has begun in a generation. It returns an error if a dispute is still open.
+// agreed acts on an agreement that has begun in a generation. It returns an error if a dispute is
+// still open.
 func (c *comparer) agreed(ctx context.Context, generation uint64, why purpose, a *agreement) (err error) {
 	switch {
 	case why == toAccept && !a.acceptable():

@@ -9,8 +9,9 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// TestAgreement writes the rounds of a comparison during a dispute. Member 0 compares. A member is "I" with an independent
-// state, "C" with a copy of member 0's, "L" if it lags, and "-" if it does not answer. "_" is a silent non-voter.
+// TestAgreement writes the rounds of a comparison during a dispute. Member 0 compares. A member is
+// "I" with an independent state, "C" with a copy of member 0's, "L" if it lags, and "-" if it does
+// not answer. "_" is a silent non-voter.
 func TestAgreement(t *testing.T) {
 	for rounds, want := range map[string]string{
 		"ICI ICI":     "decides corroborates acceptable",

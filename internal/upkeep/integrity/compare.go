@@ -17,8 +17,8 @@ import (
 
 // This file decides when members are compared, and acts on the differences.
 //
-// Every few seconds, each member compares its hash chain with those of the others at one log index. That
-// reveals an entry that has had different effects. data.go compares the items and the leases.
+// Every few seconds, each member compares its hash chain with those of the others at one log index.
+// That reveals an entry that has had different effects. data.go compares the items and the leases.
 //
 // Invariant: only a member itself concludes that it is wrong, from answers that it has asked for.
 
@@ -44,7 +44,8 @@ type comparer struct {
 	mu          sync.Mutex       // guards the fields below
 	status      ComparisonStatus // without Unknown and Difference
 	differences map[peerpb.Subject]*difference
-	// chainUnknown and dataUnknown say why the latest comparison was incomplete. They are "" if it was complete.
+	// chainUnknown and dataUnknown say why the latest comparison was incomplete. They are "" if it
+	// was complete.
 	chainUnknown, dataUnknown string
 	repeats                   repeats
 	trial                     trial
@@ -56,7 +57,8 @@ type repeats struct {
 	attempts   backoff
 }
 
-// begin reports whether a comparison may begin, and counts it if so. Another state is compared at once.
+// begin reports whether a comparison may begin, and counts it if so. Another state is compared at
+// once.
 func (r *repeats) begin(generation uint64, electionTimeout time.Duration) bool {
 	if r.generation != generation {
 		*r = repeats{generation: generation}
@@ -108,7 +110,8 @@ func (c *comparer) dispute() error {
 	return nil
 }
 
-// run compares the chains, and follows up on findings, until ctx is done. It adds comparisons of the data to tasks.
+// run compares the chains, and follows up on findings, until ctx is done. It adds comparisons of
+// the data to tasks.
 func (c *comparer) run(ctx context.Context, tasks *sync.WaitGroup) {
 	for pause := timeouts.Multiple(1); ; {
 		wait.Pause(ctx, c.hurry, c.cfg.takes(pause))
@@ -143,8 +146,8 @@ func (c *comparer) compareChains(ctx context.Context) *round {
 	return r
 }
 
-// owesData reports whether the data must be compared without waiting for a scrub. chains shows who would take part,
-// and has begun in generation.
+// owesData reports whether the data must be compared without waiting for a scrub. chains shows who
+// would take part, and has begun in generation.
 func (c *comparer) owesData(generation uint64, chains *round) bool {
 	if chains.own.unknown != nil {
 		return false
@@ -194,7 +197,8 @@ func (c *comparer) compare(ctx context.Context, req *peerpb.CompareRequest, skip
 	return r
 }
 
-// conclude acts on a round that has found a difference. For items, from and to are the keys of its slice.
+// conclude acts on a round that has found a difference. For items, from and to are the keys of its
+// slice.
 func (c *comparer) conclude(ctx context.Context, generation uint64, r *round, subject peerpb.Subject, from, to string) {
 	if r.outvoted() {
 		c.acceptMajority(generation, r)
@@ -218,7 +222,8 @@ func (c *comparer) conclude(ctx context.Context, generation uint64, r *round, su
 	}
 }
 
-// acceptMajority makes the member refuse the state of a generation, because a round has outvoted it.
+// acceptMajority makes the member refuse the state of a generation, because a round has outvoted
+// it.
 func (c *comparer) acceptMajority(generation uint64, r *round) {
 	err := c.cfg.FSM.Exclusively(generation, func() error {
 		if g, _ := c.cfg.Dir.Grade(); g == condition.Outvoted {
@@ -234,8 +239,9 @@ func (c *comparer) acceptMajority(generation uint64, r *round) {
 	wait.Wake(c.found)
 }
 
-// forget drops a difference after a comparison that has found none, if that has covered it. If one of its members
-// was absent, the difference stays. But it is no longer a dispute if a majority has agreed.
+// forget drops a difference after a comparison that has found none, if that has covered it. If one
+// of its members was absent, the difference stays. But it is no longer a dispute if a majority has
+// agreed.
 func (c *comparer) forget(subject peerpb.Subject, absent []string, majority bool, covered func(*difference) bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// TestInterruptedComparisonIsRepeatedSoon checks the pauses. A copy has no vote until its comparison passes, so
-// the first ones must be short.
+// TestInterruptedComparisonIsRepeatedSoon checks the pauses. A copy has no vote until its
+// comparison passes, so the first ones must be short.
 func TestInterruptedComparisonIsRepeatedSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var r repeats

@@ -14,13 +14,16 @@ import (
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
-// This file compares the items and the leases. That reveals data that has changed after it was written.
+// This file compares the items and the leases. That reveals data that has changed after it was
+// written.
 
-// itemCost is how many bytes an item counts for in a scrub, besides its own. It costs a random read on every member.
+// itemCost is how many bytes an item counts for in a scrub, besides its own. It costs a random read
+// on every member.
 const itemCost = 2 << 10
 
-// While a store makes more than busyRevisions changes per second, a pause after each slice lasts busyPause times as
-// long as its hash took, but at most longestPause. The values of a busy store are rarely cached or close together.
+// While a store makes more than busyRevisions changes per second, a pause after each slice lasts
+// busyPause times as long as its hash took, but at most longestPause. The values of a busy store
+// are rarely cached or close together.
 const (
 	busyRevisions = 2000
 	busyPause     = 40
@@ -30,7 +33,8 @@ const (
 // sliceAttempts covers revisions that are compacted before a member reads them.
 const sliceAttempts = 3
 
-// mostNarrowings limits the rounds that one comparison spends on the parts of slices. A damaged key takes up to 20.
+// mostNarrowings limits the rounds that one comparison spends on the parts of slices. A damaged key
+// takes up to 20.
 const mostNarrowings = 4096
 
 // purpose is what a comparison of the data is made for.
@@ -42,10 +46,12 @@ const (
 	toAccept         // an operator ends the dispute if it passes
 )
 
-// data compares the chains, all items and all leases, and returns the members that have hashed all items. It returns
-// kv.ErrCorrupt if members differ. If a member could not take part, it returns nil, and the status says why.
+// data compares the chains, all items and all leases, and returns the members that have hashed all
+// items. It returns kv.ErrCorrupt if members differ. If a member could not take part, it returns
+// nil, and the status says why.
 //
-// Unless a repair is waiting, it also returns kv.ErrCorrupt if this member cannot read its data, or if a dispute stays open.
+// Unless a repair is waiting, it also returns kv.ErrCorrupt if this member cannot read its data, or
+// if a dispute stays open.
 func (c *comparer) data(ctx context.Context, why purpose) (answered []string, err error) {
 	select {
 	case c.busy <- struct{}{}:
@@ -103,8 +109,9 @@ type itemWalk struct {
 	narrowings int
 }
 
-// compareItems reads each slice at the newest revision, so no history has to be kept. It stops at the first difference,
-// and returns the last round with the members that were absent from any of them.
+// compareItems reads each slice at the newest revision, so no history has to be kept. It stops at
+// the first difference, and returns the last round with the members that were absent from any of
+// them.
 func (c *comparer) compareItems(ctx context.Context, w *itemWalk) *round {
 	var absent []string
 	var unknown string
@@ -186,8 +193,8 @@ func (c *comparer) askSlice(ctx context.Context, w *itemWalk, from string) (r *r
 	return r
 }
 
-// narrow divides the keys of an undecided round, so that a damaged member can vote on those that it can read. It returns
-// the first part that differs, or else r.
+// narrow divides the keys of an undecided round, so that a damaged member can vote on those that it
+// can read. It returns the first part that differs, or else r.
 func (c *comparer) narrow(ctx context.Context, w *itemWalk, r *round, from, to string) *round {
 	if !r.undecided() {
 		return r

@@ -17,8 +17,8 @@ import (
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
-// mirrors are peers that answer as the member itself does. But "gone" answers only about the chain, and
-// "behind" has no hash of the items.
+// mirrors are peers that answer as the member itself does. But "gone" answers only about the chain,
+// and "behind" has no hash of the items.
 type mirrors struct {
 	Peers
 	Node
@@ -44,7 +44,8 @@ func (*mirrors) WaitApplied(_, _ context.Context, _ uint64) error { return nil }
 func (*mirrors) Append(context.Context, []byte) (uint64, error)   { return 0, kv.ErrNoLeader }
 func (*mirrors) Generation() uint64                               { return 0 }
 
-// TestRepairTrustsOnlyComparedPeers checks that a peer whose items were not compared is no source for a damaged member.
+// TestRepairTrustsOnlyComparedPeers checks that a peer whose items were not compared is no source
+// for a damaged member.
 func TestRepairTrustsOnlyComparedPeers(t *testing.T) {
 	fs := disk.NewMem()
 	logger := slog.New(slog.DiscardHandler)

@@ -13,8 +13,8 @@ import (
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
-// This file keeps the condition.Dispute that all members share. A member tells the others when it changes it, and
-// those that miss that hear of it in their next round.
+// This file keeps the condition.Dispute that all members share. A member tells the others when it
+// changes it, and those that miss that hear of it in their next round.
 
 // openDispute returns the error for a dispute that is open, or nil.
 func openDispute(d condition.Dispute) error {
@@ -47,8 +47,8 @@ func (c *comparer) learn(d condition.Dispute) error {
 	return err
 }
 
-// announce records a change of the dispute that this member has made, and returns once the others have been told. Any
-// of them may be the last one to remain.
+// announce records a change of the dispute that this member has made, and returns once the others
+// have been told. Any of them may be the last one to remain.
 func (c *comparer) announce(ctx context.Context, d condition.Dispute) error {
 	if known := c.cfg.Dir.Dispute(); known.Merge(d) == known {
 		return nil
@@ -67,8 +67,9 @@ func (c *comparer) announce(ctx context.Context, d condition.Dispute) error {
 
 // weigh opens or decides a dispute after a round that has found a difference.
 //
-// A majority may be about other data than the dispute, so it leaves the decision to the comparison of all data that
-// follows the repair. The exception is one with a damaged member, whose state will be a copy by then.
+// A majority may be about other data than the dispute, so it leaves the decision to the comparison
+// of all data that follows the repair. The exception is one with a damaged member, whose state will
+// be a copy by then.
 func (c *comparer) weigh(ctx context.Context, r *round) {
 	d := r.dispute
 	switch {

@@ -19,7 +19,8 @@ import (
 // This file moves a state from one member to another.
 
 const (
-	// catchUpRounds limits how often the fresh state is brought up to date while entries are still being applied.
+	// catchUpRounds limits how often the fresh state is brought up to date while entries are still
+	// being applied.
 	catchUpRounds = 5
 	// fewEntries is how many entries may be left for the time when nothing else is applied.
 	fewEntries = 16
@@ -29,7 +30,8 @@ const (
 
 // replaceState replaces the state with that of the first peer that can send one.
 func (k *Keeper) replaceState(ctx context.Context, e *episode) error {
-	// Each member takes the turn before it asks again, so of two that can reach each other, at most one goes on.
+	// Each member takes the turn before it asks again, so of two that can reach each other, at most
+	// one goes on.
 	k.fetching.Store(true)
 	defer k.fetching.Store(false)
 	s := k.situation(e)
@@ -53,8 +55,8 @@ func (k *Keeper) replaceState(ctx context.Context, e *episode) error {
 	return errs
 }
 
-// fetch replaces the state with a member's. It applies the log to that state first, because the applied index
-// must not decrease.
+// fetch replaces the state with a member's. It applies the log to that state first, because the
+// applied index must not decrease.
 func (k *Keeper) fetch(ctx context.Context, from condition.Peer, generation uint64) (err error) {
 	dir, fsm := k.cfg.Dir, k.cfg.FSM
 	applied := dir.State.State().Index
@@ -94,8 +96,8 @@ func (k *Keeper) fetch(ctx context.Context, from condition.Peer, generation uint
 	})
 }
 
-// receive opens a member's state beside the live one. If a long transfer breaks off, it asks the same member again,
-// because another one could not use the files that have arrived.
+// receive opens a member's state beside the live one. If a long transfer breaks off, it asks the
+// same member again, because another one could not use the files that have arrived.
 func (k *Keeper) receive(ctx context.Context, from condition.Peer, applied uint64, pin *raftlog.Pin) (fresh *store.Store, err error) {
 	r := &pinningReader{pin: pin}
 	for resumptions := 0; ; resumptions++ {
@@ -112,8 +114,9 @@ func (k *Keeper) receive(ctx context.Context, from condition.Peer, applied uint6
 	}
 }
 
-// awaitRaft waits until raft has taken the entries up to index from the log. Before that, the log may end or
-// differ there, and raft may still need entries that the state would make look dispensable.
+// awaitRaft waits until raft has taken the entries up to index from the log. Before that, the log
+// may end or differ there, and raft may still need entries that the state would make look
+// dispensable.
 func (k *Keeper) awaitRaft(ctx context.Context, index uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, k.cfg.allows(timeouts.ReachIndex))
 	defer cancel()
@@ -150,8 +153,8 @@ func (r *pinningReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// SendState writes this member's state to w for another member, once it has reached index. It verifies each
-// file before it sends it.
+// SendState writes this member's state to w for another member, once it has reached index. It
+// verifies each file before it sends it.
 func (k *Keeper) SendState(ctx context.Context, to string, index uint64, w io.Writer) error {
 	if !slices.ContainsFunc(k.cfg.Peers.Members(), func(m kv.Member) bool { return m.ID == to }) {
 		return fmt.Errorf("%w: %s", kv.ErrMemberNotFound, to)

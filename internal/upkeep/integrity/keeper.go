@@ -1,9 +1,10 @@
 // Package integrity finds damaged files and states that differ, and repairs them.
 //
-// A scrub verifies this member's files (scrub.go). Comparisons find members whose states differ (compare.go,
-// round.go), and remember it if they cannot tell who is right (dispute.go). A repair takes the steps that package
-// condition chooses (repair.go). It replaces a state with that of a peer outside of raft, so the member keeps its log,
-// and goes on voting (fetch.go). It also appends, as long as its disk has room.
+// A scrub verifies this member's files (scrub.go). Comparisons find members whose states differ
+// (compare.go, round.go), and remember it if they cannot tell who is right (dispute.go). A repair
+// takes the steps that package condition chooses (repair.go). It replaces a state with that of a
+// peer outside of raft, so the member keeps its log, and goes on voting (fetch.go). It also
+// appends, as long as its disk has room.
 package integrity
 
 import (
@@ -70,15 +71,18 @@ type States interface {
 
 // FSM is the state machine that raft calls.
 type FSM interface {
-	// Handed returns the index of the newest entry that raft has passed to it, even if it was not applied.
+	// Handed returns the index of the newest entry that raft has passed to it, even if it was not
+	// applied.
 	Handed() uint64
 	// Generation changes whenever the state is replaced.
 	Generation() uint64
-	// Exclusively calls fn while no entry is being applied. If the generation has ended, it returns ErrReplaced instead.
+	// Exclusively calls fn while no entry is being applied. If the generation has ended, it returns
+	// ErrReplaced instead.
 	Exclusively(generation uint64, fn func() error) error
 	// Replaced must be called within Exclusively, after the state has been replaced.
 	Replaced()
-	// Degraded must be called after the member's grade has risen, so that calls stop waiting for the state.
+	// Degraded must be called after the member's grade has risen, so that calls stop waiting for
+	// the state.
 	Degraded()
 }
 
@@ -101,7 +105,8 @@ type Keeper struct {
 	status RepairStatus
 }
 
-// New returns a Keeper. It answers other members at once, but does nothing by itself until Run is called.
+// New returns a Keeper. It answers other members at once, but does nothing by itself until Run is
+// called.
 func New(cfg Config) *Keeper {
 	k := &Keeper{cfg: cfg, wake: make(chan struct{}, 1), sending: wait.NewLock()}
 	k.compares = newComparer(&k.cfg, &feed.Rate{PerSecond: scrubBytesPerSecond}, k.wake)
@@ -109,8 +114,8 @@ func New(cfg Config) *Keeper {
 	return k
 }
 
-// Run works until ctx is done. It returns an error if the member must stop, and the caller must then cancel ctx.
-// Call Wait afterwards.
+// Run works until ctx is done. It returns an error if the member must stop, and the caller must
+// then cancel ctx. Call Wait afterwards.
 func (k *Keeper) Run(ctx context.Context) error {
 	k.tasks.Go(func() { k.scrubs.run(ctx) })
 	k.tasks.Go(func() { k.compares.run(ctx, &k.tasks) })
@@ -131,16 +136,17 @@ func (k *Keeper) Run(ctx context.Context) error {
 // Wait waits for the goroutines that Run has started.
 func (k *Keeper) Wait() { k.tasks.Wait() }
 
-// Scrub returns the result of a scrub that begins after the call. If ctx is done first, Scrub returns its
-// cause, and a scrub that has begun goes on.
+// Scrub returns the result of a scrub that begins after the call. If ctx is done first, Scrub
+// returns its cause, and a scrub that has begun goes on.
 func (k *Keeper) Scrub(ctx context.Context) error { return k.scrubs.now(ctx) }
 
-// Accept ends an open dispute in favour of the members that answer. It compares their data first, and returns
-// kv.ErrCorrupt if they differ.
+// Accept ends an open dispute in favour of the members that answer. It compares their data first,
+// and returns kv.ErrCorrupt if they differ.
 func (k *Keeper) Accept(ctx context.Context) error { return k.compares.accept(ctx) }
 
-// Tried reports whether a new replica need not wait for a comparison of its state any longer. See condition.Trial.
-// While it is called and returns false, the comparison does not wait for members that are down. It never blocks.
+// Tried reports whether a new replica need not wait for a comparison of its state any longer. See
+// condition.Trial. While it is called and returns false, the comparison does not wait for members
+// that are down. It never blocks.
 func (k *Keeper) Tried() bool { return k.compares.tried() }
 
 // ScrubStatus never waits for the disk or the network, and neither do the other two.
@@ -173,7 +179,8 @@ func (k *Keeper) Serve(ctx context.Context, from string, req *peerpb.CompareRequ
 
 func (c *Config) takes(n timeouts.Multiple) time.Duration { return n.Of(c.ElectionTimeout) }
 
-// allows is like takes, for a wait for peers. Some of these contain others, so all grow in proportion in a busy process.
+// allows is like takes, for a wait for peers. Some of these contain others, so all grow in
+// proportion in a busy process.
 func (c *Config) allows(n timeouts.Multiple) time.Duration {
 	return n.Of(c.Busy.Allow(c.ElectionTimeout))
 }

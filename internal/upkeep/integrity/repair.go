@@ -78,8 +78,8 @@ type outcome struct {
 	err        error
 }
 
-// repair looks for a step once per election timeout, until ctx is done or the member must stop. Steps that take long
-// run beside it, one at a time, so that a leader can still hand over.
+// repair looks for a step once per election timeout, until ctx is done or the member must stop.
+// Steps that take long run beside it, one at a time, so that a leader can still hand over.
 func (k *Keeper) repair(ctx context.Context) error {
 	var e episode
 	var tidied time.Time
@@ -224,7 +224,8 @@ func (k *Keeper) report(s *condition.Situation) {
 	}
 }
 
-// tidy deletes damaged logs that are no longer needed, and notices that an operator has deleted a kept state.
+// tidy deletes damaged logs that are no longer needed, and notices that an operator has deleted a
+// kept state.
 func (k *Keeper) tidy() {
 	dir := k.cfg.Dir
 	kept, err := dir.Kept()

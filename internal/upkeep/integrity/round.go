@@ -42,8 +42,8 @@ type round struct {
 	absent   []string // the members that have no hash
 	unknown  string   // why the first of them has none; "" if all have one
 	majority []string // the members that agree, if they are enough to outvote the others
-	// others are the members that differ from this one. If damage has kept it from taking part, they are those
-	// that differ from the majority, or all if there is none.
+	// others are the members that differ from this one. If damage has kept it from taking part,
+	// they are those that differ from the majority, or all if there is none.
 	others     []string
 	difference error  // set if others is
 	finding    string // the text of difference, without that of kv.ErrCorrupt
@@ -59,7 +59,8 @@ func (r *round) peers() (all []condition.Peer) {
 	return all
 }
 
-// silentNonvoters returns the non-voters that have not answered at all, such as replicas that a rollout has stopped.
+// silentNonvoters returns the non-voters that have not answered at all, such as replicas that a
+// rollout has stopped.
 func (r *round) silentNonvoters() (ids []string) {
 	for _, a := range r.answers {
 		if a.Nonvoter && a.Err != nil {
@@ -102,7 +103,8 @@ var errSkipped = errors.New("it has missed an earlier part of the comparison")
 // timePerLease is about twenty times what it takes to hash the rows of a lease.
 const timePerLease = 20 * time.Microsecond
 
-// timeToAnswer returns how long another member may take. All leases are hashed in one step, and those on disk have no limit.
+// timeToAnswer returns how long another member may take. All leases are hashed in one step, and
+// those on disk have no limit.
 func (c *comparer) timeToAnswer(req *peerpb.CompareRequest) time.Duration {
 	limit := c.cfg.allows(timeouts.AnswerHash)
 	if req.GetSubject() == peerpb.Subject_SUBJECT_LEASES {
@@ -158,7 +160,8 @@ func (a *answer) hear(resp *peerpb.CompareResponse, err error) {
 	a.hashed = hashed{sum: string(resp.GetHash()), next: string(resp.GetNext()), last: resp.GetLast()}
 }
 
-// describe names the subject of a request. It leaves out the key, because the verdict must not reveal data.
+// describe names the subject of a request. It leaves out the key, because the verdict must not
+// reveal data.
 func describe(req *peerpb.CompareRequest) string {
 	switch req.GetSubject() {
 	case peerpb.Subject_SUBJECT_ITEMS, peerpb.Subject_SUBJECT_RANGE:
@@ -217,7 +220,8 @@ func tally(self string, req *peerpb.CompareRequest, answers []answer) *round {
 	return r
 }
 
-// undecided reports whether a smaller part of the items might get the vote of a damaged member, and needs it.
+// undecided reports whether a smaller part of the items might get the vote of a damaged member, and
+// needs it.
 func (r *round) undecided() bool {
 	return r.majority == nil && len(r.absent) < len(r.answers) &&
 		(r.own.damaged() || (r.difference != nil && slices.ContainsFunc(r.answers, func(a answer) bool { return a.damaged() })))

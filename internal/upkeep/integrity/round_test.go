@@ -9,8 +9,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// TestTally writes each member as its hash, in lower case for a non-voter, as "-" if it has not answered,
-// and as "!" if it cannot read the data. The first member is the one that judges.
+// TestTally writes each member as its hash, in lower case for a non-voter, as "-" if it has not
+// answered, and as "!" if it cannot read the data. The first member is the one that judges.
 func TestTally(t *testing.T) {
 	for members, want := range map[string]string{
 		"A": "agreed", "AAA": "agreed", "AAa": "agreed",

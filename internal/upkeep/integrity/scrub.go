@@ -23,8 +23,8 @@ type ScrubStatus struct {
 const (
 	// scrubBytesPerSecond limits how fast a scrub reads while there are callers.
 	scrubBytesPerSecond = 16 << 20
-	// startDelay is the time after a start in which a member scrubs only after damage, because it may need
-	// its disk to catch up.
+	// startDelay is the time after a start in which a member scrubs only after damage, because it
+	// may need its disk to catch up.
 	startDelay = 10 * time.Minute
 	// retryPause follows a scrub that could not finish.
 	retryPause = time.Minute
@@ -32,8 +32,8 @@ const (
 	never time.Duration = -1
 )
 
-// firstScrub returns the time from the start to the first scrub. It counts from the last one, which has the given age,
-// so that restarts do not put it off.
+// firstScrub returns the time from the start to the first scrub. It counts from the last one, which
+// has the given age, so that restarts do not put it off.
 func firstScrub(interval, age time.Duration, damaged bool) time.Duration {
 	switch {
 	case damaged:

@@ -8,7 +8,8 @@ import (
 	"github.com/replkv/replkv/internal/member/timeouts"
 )
 
-// This file hurries the first comparison of a new replica, whose readiness waits for it. See condition.Trial.
+// This file hurries the first comparison of a new replica, whose readiness waits for it. See
+// condition.Trial.
 
 // trial is what the comparer knows of that comparison.
 type trial struct {
@@ -36,7 +37,8 @@ func (t *trial) awaited(electionTimeout time.Duration) bool {
 	return !t.over && time.Since(t.asked) < timeouts.CompareChains.Of(electionTimeout)
 }
 
-// advance takes in what a round of a generation has shown, and reports whether the data must be compared.
+// advance takes in what a round of a generation has shown, and reports whether the data must be
+// compared.
 func (t *trial) advance(generation uint64, now condition.Trial, electionTimeout time.Duration) bool {
 	if !t.of(generation).awaited(electionTimeout) || t.generation != generation {
 		return false
@@ -50,7 +52,8 @@ func (t *trial) advance(generation uint64, now condition.Trial, electionTimeout 
 	return now == condition.TrialDue
 }
 
-// tried reports whether the trial of the present state is over. If not, the comparer hurries for a while.
+// tried reports whether the trial of the present state is over. If not, the comparer hurries for a
+// while.
 func (c *comparer) tried() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -1,4 +1,5 @@
-// Package inventory recognizes queues and indexed tables by their keys, for the command and the status page.
+// Package inventory recognizes queues and indexed tables by their keys, for the command and the
+// status page.
 package inventory
 
 import (

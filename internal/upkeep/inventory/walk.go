@@ -12,7 +12,8 @@ const (
 	batchKeys = 1000
 	// maxPostponements is how often a key can be postponed. Each postponement costs a few requests.
 	maxPostponements = 3
-	// maxSimilarFolders is how many large folders with the same first byte are postponed one by one.
+	// maxSimilarFolders is how many large folders with the same first byte are postponed one by
+	// one.
 	maxSimilarFolders = 8
 )
 

@@ -19,12 +19,13 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file finds the timeline that a writer appends to, and acquires it by storing an owner record. own.go compares the
-// candidate timelines with the member's log.
+// This file finds the timeline that a writer appends to, and acquires it by storing an owner
+// record. own.go compares the candidate timelines with the member's log.
 
 var errNoOwnerRecord = errors.New("no leader has claimed a timeline that this member's log continues")
 
-// openTimeline finds or acquires the cluster's timeline, and determines the object after which the next chunk begins.
+// openTimeline finds or acquires the cluster's timeline, and determines the object after which the
+// next chunk begins.
 func (w *writer) openTimeline(ctx context.Context) error {
 	meta, err := w.readMetadata(ctx)
 	if err != nil {
@@ -73,7 +74,8 @@ func (w *writer) openTimeline(ctx context.Context) error {
 		w.checkedObjects[o.Name] = true
 	}
 	if foreign, err := w.hasOtherLogObject(ctx, t); err != nil || foreign {
-		// Such an object was uploaded between the listing in findOwnTimeline and the one in planOwnRestore.
+		// Such an object was uploaded between the listing in findOwnTimeline and the one in
+		// planOwnRestore.
 		w.record = nil
 		return cmp.Or(err, errors.New("a copy of this cluster has begun to write into its timeline"))
 	}
@@ -90,11 +92,12 @@ func (w *writer) openTimeline(ctx context.Context) error {
 	return nil
 }
 
-// findOwnTimeline returns the owner record and the objects of the timeline that this cluster continues or begins.
+// findOwnTimeline returns the owner record and the objects of the timeline that this cluster
+// continues or begins.
 func (w *writer) findOwnTimeline(ctx context.Context, meta catalog.Metadata) (*catalog.OwnerRecord, *catalog.TimelineObjects, error) {
 	if w.leads() && w.cfg.DirectoryIDs() == nil {
-		// Without the directory IDs, an existing owner record might not be recognized, and this leader would begin a second
-		// timeline.
+		// Without the directory IDs, an existing owner record might not be recognized, and this
+		// leader would begin a second timeline.
 		return nil, nil, errors.New("the cluster has not recorded the directories of a majority of its voters yet")
 	}
 	identities := w.identityHashes()
@@ -116,8 +119,8 @@ func (w *writer) findOwnTimeline(ctx context.Context, meta catalog.Metadata) (*c
 		return x.record, x.objects, nil
 	case !w.leads():
 		if name := w.savedTimeline(); x == nil && name != "" && own.Origin.Timeline != "" {
-			// A restored cluster whose owner record is missing has been replaced by a later restore, which has deleted the
-			// record.
+			// A restored cluster whose owner record is missing has been replaced by a later
+			// restore, which has deleted the record.
 			w.update(func(*archive.Status) {
 				w.successor = meta.Successor(&catalog.TimelineObjects{Name: name, Origin: own.Origin})
 			})
@@ -131,9 +134,9 @@ func (w *writer) findOwnTimeline(ctx context.Context, meta catalog.Metadata) (*c
 	return own, meta.NewTimelineObjects(own.Timeline), nil
 }
 
-// restoredTimelineName returns the name that every leader of a restored cluster derives for its timeline, or "" if the
-// cluster has no branch point or no history ID. Because all leaders agree on the name, the first uploads need not wait
-// until a listing returns the owner record.
+// restoredTimelineName returns the name that every leader of a restored cluster derives for its
+// timeline, or "" if the cluster has no branch point or no history ID. Because all leaders agree on
+// the name, the first uploads need not wait until a listing returns the owner record.
 func (w *writer) restoredTimelineName(o catalog.Origin) string {
 	lineage := w.cfg.State.State().Lineage()
 	if !o.HasBranchPoint() || lineage == [16]byte{} {
@@ -142,9 +145,9 @@ func (w *writer) restoredTimelineName(o catalog.Origin) string {
 	return catalog.ShortHash("timeline", lineage, o.Timeline, o.BranchPoint)
 }
 
-// acquireEmptyTimeline stores the owner record of a timeline that has no data, and waits until a listing returns the record.
-// Listings may lag, but one that has this record also has those of earlier leaders. If such a record appears, this leader
-// deletes its own and returns nil.
+// acquireEmptyTimeline stores the owner record of a timeline that has no data, and waits until a
+// listing returns the record. Listings may lag, but one that has this record also has those of
+// earlier leaders. If such a record appears, this leader deletes its own and returns nil.
 func (w *writer) acquireEmptyTimeline(ctx context.Context, meta catalog.Metadata, c *catalog.OwnerRecord) (*catalog.OwnerRecord, error) {
 	identities := w.identityHashes()
 	if len(meta.ActiveTimelines()) > 0 && c.Name == "" && c.Origin.Timeline == "" {
@@ -179,15 +182,17 @@ func (w *writer) publishTimeline(timeline string) {
 	}
 }
 
-// recordOutdated reports whether the leader must store its owner record again: the record lacks something that the leader
-// knows, it has been lost or damaged, or a restore has tried to replace this cluster.
+// recordOutdated reports whether the leader must store its owner record again: the record lacks
+// something that the leader knows, it has been lost or damaged, or a restore has tried to replace
+// this cluster.
 func (w *writer) recordOutdated() bool {
 	c := w.record
 	st := w.cfg.State.State()
 	identities := w.identityHashes()
 	meta, listedAt := w.cachedMetadata()
 	if st.Format() >= command.Format4 && st.Lineage() != [16]byte{} {
-		// From format 4 on, all members find the record by the history ID, so a new member's directory needs no new record.
+		// From format 4 on, all members find the record by the history ID, so a new member's
+		// directory needs no new record.
 		identities = []string{catalog.IdentityHash(st.Lineage())}
 	}
 	lost := !meta.IncludesRecord(c) && (time.Since(w.recordStoredAt) > 2*checkInterval || (listedAt.After(w.recordStoredAt) && slices.Contains(meta.Damaged, c.Name)))
@@ -196,13 +201,15 @@ func (w *writer) recordOutdated() bool {
 		c.Version < layoutFor(st.Format())
 }
 
-// storeOwnerRecord fills in and stores the owner record c, and then confirms that this member is still the leader. So every
-// later leader finds this record, and no record of a higher term names another timeline.
+// storeOwnerRecord fills in and stores the owner record c, and then confirms that this member is
+// still the leader. So every later leader finds this record, and no record of a higher term names
+// another timeline.
 func (w *writer) storeOwnerRecord(ctx context.Context, c catalog.OwnerRecord) error {
 	st, cluster := w.cfg.State.State(), w.cfg.Cluster()
 	c.Term = w.term
 	c.IdentityHashes = w.identityHashes()
-	// Only the members that were restored know the origin, so keep the one that is already recorded.
+	// Only the members that were restored know the origin, so keep the one that is already
+	// recorded.
 	c.Origin = cmp.Or(c.Origin, w.loadRestoreRecord().Origin)
 	c.Retention = w.retention(c.Retention)
 	c.Version = layoutFor(st.Format())

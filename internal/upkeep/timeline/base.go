@@ -19,12 +19,12 @@ import (
 	"github.com/replkv/replkv/store"
 )
 
-// leaderlessBaseDelay is how long a member without a leader waits before it takes a base backup itself, because an election
-// is usually quicker.
+// leaderlessBaseDelay is how long a member without a leader waits before it takes a base backup
+// itself, because an election is usually quicker.
 const leaderlessBaseDelay = 10 * time.Second
 
-// startLeaderlessBase starts a base backup on a member that is not the leader, if chunks alone cannot archive what the
-// member has applied.
+// startLeaderlessBase starts a base backup on a member that is not the leader, if chunks alone
+// cannot archive what the member has applied.
 func (w *writer) startLeaderlessBase(ctx context.Context) error {
 	index, own := w.cfg.State.State().Index, w.listedTimeline(w.record.Timeline)
 	switch {
@@ -77,9 +77,9 @@ func (w *writer) startBase(ctx context.Context) {
 	})
 }
 
-// awaitChunks waits until the uploaded chunks have reached the log index of the base backup o, or until no more chunks can
-// be uploaded. A new leader continues from the newest base backup that has a checksum, so a backup that got its checksum
-// ahead of the chunks would leave a gap.
+// awaitChunks waits until the uploaded chunks have reached the log index of the base backup o, or
+// until no more chunks can be uploaded. A new leader continues from the newest base backup that has
+// a checksum, so a backup that got its checksum ahead of the chunks would leave a gap.
 func (w *writer) awaitChunks(ctx context.Context, o *catalog.Object) error {
 	w.pendingBaseIndex.Store(o.Index)
 	for poked := false; ; poked = true {
@@ -97,8 +97,8 @@ func (w *writer) awaitChunks(ctx context.Context, o *catalog.Object) error {
 	}
 }
 
-// uploadBase uploads a base backup, reads it back, and stores its checksum once ready has returned. The backup verifies
-// each of the state's files before it writes it.
+// uploadBase uploads a base backup, reads it back, and stores its checksum once ready has returned.
+// The backup verifies each of the state's files before it writes it.
 func (u *Uploader) uploadBase(ctx context.Context, own *catalog.OwnerRecord, ready func(context.Context, *catalog.Object) error) (o *catalog.Object, err error) {
 	var sum []byte
 	err = u.cfg.Backup(ctx, func(info store.StreamInfo, write func(io.Writer) error) (err error) {
@@ -129,7 +129,8 @@ func (u *Uploader) uploadBase(ctx context.Context, own *catalog.OwnerRecord, rea
 	return o, u.awaitListing(ctx, o)
 }
 
-// putRestoredBase uploads a base backup of a state that a restore has just replayed up to the last entry of the object end.
+// putRestoredBase uploads a base backup of a state that a restore has just replayed up to the last
+// entry of the object end.
 func (b *bucket) putRestoredBase(ctx context.Context, end *catalog.Object, state *store.Store, cluster [16]byte) (err error) {
 	c, err := state.Checkpoint()
 	if err != nil {
@@ -163,8 +164,8 @@ func (b *bucket) putBase(ctx context.Context, o *catalog.Object, write func(io.W
 	return sent.Sum(nil), err
 }
 
-// verifyBase downloads a base backup that was just uploaded, and compares its SHA-256 with sum. If that fails, it deletes
-// the backup.
+// verifyBase downloads a base backup that was just uploaded, and compares its SHA-256 with sum. If
+// that fails, it deletes the backup.
 func (b *bucket) verifyBase(ctx context.Context, o *catalog.Object, sum []byte) error {
 	stored, d := sha256.New(), b.get(ctx, o.Name)
 	defer d.close()

@@ -9,8 +9,9 @@ import (
 	"github.com/replkv/replkv/store"
 )
 
-// chunkBoundary is a state that the member has recorded after applying a log entry. A chunk can end only at such a state,
-// because its name contains the revision and the running hash, which the log alone does not provide.
+// chunkBoundary is a state that the member has recorded after applying a log entry. A chunk can end
+// only at such a state, because its name contains the revision and the running hash, which the log
+// alone does not provide.
 //
 // There is a boundary for every 4 MiB of log, so that a backlog is uploaded in parts.
 type chunkBoundary struct {
@@ -21,13 +22,14 @@ type chunkBoundary struct {
 	generation   uint64
 }
 
-// hasChangesOf reports whether m already includes all changes of keys and leases that the later boundary has.
+// hasChangesOf reports whether m already includes all changes of keys and leases that the later
+// boundary has.
 func (m chunkBoundary) hasChangesOf(later chunkBoundary) bool {
 	return m.state.Revision >= later.state.Revision && m.leaseChanges >= later.leaseChanges
 }
 
-// boundaryTracker records the states at which a chunk can end: the newest state, and earlier ones at regular distances in
-// the log.
+// boundaryTracker records the states at which a chunk can end: the newest state, and earlier ones
+// at regular distances in the log.
 type boundaryTracker struct {
 	intervalBytes int64 // the bytes of log between two earlier boundaries
 	maxEarlier    int
@@ -38,8 +40,8 @@ type boundaryTracker struct {
 	earlier []chunkBoundary
 }
 
-// add records the state after newly applied entries. It returns true if they include a new leader's first command, or
-// change the history ID.
+// add records the state after newly applied entries. It returns true if they include a new leader's
+// first command, or change the history ID.
 func (m *boundaryTracker) add(st store.State, bytes int64, generation uint64) (changed bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -63,7 +65,8 @@ func (m *boundaryTracker) newest() chunkBoundary {
 	return newest
 }
 
-// after returns the oldest recorded boundary after the log index, or the newest boundary if there is none.
+// after returns the oldest recorded boundary after the log index, or the newest boundary if there
+// is none.
 func (m *boundaryTracker) after(index uint64) chunkBoundary {
 	newest := m.newest()
 	m.mu.Lock()

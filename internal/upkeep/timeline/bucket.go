@@ -15,8 +15,9 @@ import (
 	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
-// A call to the bucket is canceled if it makes no progress for the stall timeout. The timeout doubles after each such
-// cancellation, because a slow link may need long for one part of an upload. A quick upload resets it.
+// A call to the bucket is canceled if it makes no progress for the stall timeout. The timeout
+// doubles after each such cancellation, because a slow link may need long for one part of an
+// upload. A quick upload resets it.
 const (
 	initialStallTimeout  = 10 * time.Second
 	maxTimeoutDoublings  = 3
@@ -24,12 +25,13 @@ const (
 	baseTimeoutDoublings = 3 // see bucket.extraDoublings
 )
 
-// bucket wraps an archive.Bucket. It cancels calls that stall, and adds the object's name to errors.
+// bucket wraps an archive.Bucket. It cancels calls that stall, and adds the object's name to
+// errors.
 type bucket struct {
 	inner  archive.Bucket
 	cipher archive.Cipher // may be nil
-	// extraDoublings is how many more times the stall timeout is doubled for a large upload. It is set for base backups,
-	// which are sent in larger parts than chunks.
+	// extraDoublings is how many more times the stall timeout is doubled for a large upload. It is
+	// set for base backups, which are sent in larger parts than chunks.
 	extraDoublings   int32
 	timeoutDoublings atomic.Int32
 }
@@ -69,8 +71,8 @@ func (c *bucketCall) end(verb, name string, err error) error {
 	return nil
 }
 
-// progressWriter writes to the pipe that Bucket.Put reads. The stall timer runs only while a Write is blocked, so that a
-// slow producer does not count as a stalled bucket.
+// progressWriter writes to the pipe that Bucket.Put reads. The stall timer runs only while a Write
+// is blocked, so that a slow producer does not count as a stalled bucket.
 type progressWriter struct {
 	io.Writer
 	call *bucketCall
@@ -82,7 +84,8 @@ func (w progressWriter) Write(p []byte) (int, error) {
 	return w.Writer.Write(p)
 }
 
-// progressReader is the body of a Bucket.Put. It implements archive.Upload, so that the bucket can reset the stall timer.
+// progressReader is the body of a Bucket.Put. It implements archive.Upload, so that the bucket can
+// reset the stall timer.
 type progressReader struct {
 	io.Reader
 	call *bucketCall
@@ -145,7 +148,8 @@ func (b *bucket) encrypt(w io.Writer, write func(io.Writer) error) error {
 	return plain.Close()
 }
 
-// errStopListing is returned by the callback of bucket.list to end the listing early, without an error.
+// errStopListing is returned by the callback of bucket.list to end the listing early, without an
+// error.
 var errStopListing = errors.New("enough")
 
 // list calls fn with each object until it returns an error. fn must not take long.
@@ -177,7 +181,8 @@ func (b *bucket) delete(ctx context.Context, name string) error {
 // getAttempts is how often a download is attempted at one offset before it fails.
 const getAttempts = 5
 
-// download reads an object from the bucket. After an error, it requests the object again and resumes at the same offset.
+// download reads an object from the bucket. After an error, it requests the object again and
+// resumes at the same offset.
 type download struct {
 	ctx  context.Context
 	b    *bucket

@@ -16,8 +16,9 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// draw stores an archive such as "a: 1 2-4, b<a@4: 5-7, a_b.continued". There, b branches off at entry 4 of a. With "@4/", that
-// entry is partly applied, and "<<" is an automatic restore. See put for the objects. A timeline's "doubt@3" is a marker, and so is each part without a colon.
+// draw stores an archive such as "a: 1 2-4, b<a@4: 5-7, a_b.continued". There, b branches off at
+// entry 4 of a. With "@4/", that entry is partly applied, and "<<" is an automatic restore. See put
+// for the objects. A timeline's "doubt@3" is a marker, and so is each part without a colon.
 func draw(t *testing.T, b *membucket.Bucket, began time.Time, drawing string) {
 	for part := range strings.SplitSeq(drawing, ", ") {
 		head, objects, isTimeline := strings.Cut(part, ":")

@@ -12,15 +12,15 @@ import (
 	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
-// This file verifies that bucket listings return the objects that a writer has uploaded. The status counts a write as
-// archived only after that.
+// This file verifies that bucket listings return the objects that a writer has uploaded. The status
+// counts a write as archived only after that.
 
 const (
-	// checkInterval is how soon the leader notices that the archive has lost an object, or that another cluster writes to
-	// it. It is also how long a listing may lag behind an upload.
+	// checkInterval is how soon the leader notices that the archive has lost an object, or that
+	// another cluster writes to it. It is also how long a listing may lag behind an upload.
 	checkInterval = 15 * time.Second
-	// chunksPerCheck is about one page of a bucket listing. Each further page of chunks adds one checkInterval to the time
-	// between two full checks.
+	// chunksPerCheck is about one page of a bucket listing. Each further page of chunks adds one
+	// checkInterval to the time between two full checks.
 	chunksPerCheck = 1000
 )
 
@@ -31,8 +31,9 @@ type unlistedChunk struct {
 	uploadedAt time.Time
 }
 
-// verifyUploads checks that the bucket lists the newly uploaded chunks. Periodically, and during shutdown, it checks all
-// objects that a restore needs. If one is missing or comes from another cluster's log, it resets the writer.
+// verifyUploads checks that the bucket lists the newly uploaded chunks. Periodically, and during
+// shutdown, it checks all objects that a restore needs. If one is missing or comes from another
+// cluster's log, it resets the writer.
 func (w *writer) verifyUploads(ctx context.Context) (err error) {
 	whole := w.stopping.Load() || !time.Now().Before(w.nextFullCheck) || (w.plan != nil && w.suspectUpTo() > w.plan.Timeline.SuspectUpTo)
 	if w.plan == nil || (!whole && len(w.unlisted) == 0) {
@@ -46,9 +47,9 @@ func (w *writer) verifyUploads(ctx context.Context) (err error) {
 	return w.verifyWholePlan(ctx)
 }
 
-// verifyNewChunks lists the new chunks together with the chunk before them. That proves that old and new chunks are in the
-// same storage, which is not so if a file system was unmounted between the uploads. needsFullCheck is true if the listing
-// is not as expected.
+// verifyNewChunks lists the new chunks together with the chunk before them. That proves that old
+// and new chunks are in the same storage, which is not so if a file system was unmounted between
+// the uploads. needsFullCheck is true if the listing is not as expected.
 func (w *writer) verifyNewChunks(ctx context.Context) (needsFullCheck bool, err error) {
 	meta, _ := w.cachedMetadata()
 	t, before := meta.NewTimelineObjects(w.record.Timeline), w.plan.LastObject()
@@ -71,13 +72,14 @@ func (w *writer) verifyNewChunks(ctx context.Context) (needsFullCheck bool, err 
 	return w.listingOverdue(), nil
 }
 
-// listingOverdue reports whether an uploaded chunk has been missing from listings for longer than they may lag.
+// listingOverdue reports whether an uploaded chunk has been missing from listings for longer than
+// they may lag.
 func (w *writer) listingOverdue() bool {
 	return len(w.unlisted) > 0 && time.Since(w.unlisted[0].uploadedAt) > checkInterval
 }
 
-// verifyWholePlan lists all objects that a restore of the newest data needs, and resets the writer if any is missing or
-// comes from another cluster's log.
+// verifyWholePlan lists all objects that a restore of the newest data needs, and resets the writer
+// if any is missing or comes from another cluster's log.
 func (w *writer) verifyWholePlan(ctx context.Context) error {
 	if !w.leads() { // on a leader, watchConcurrentWriters keeps the metadata current
 		meta, err := w.readMetadata(ctx)
@@ -127,12 +129,14 @@ func (w *writer) verifyWholePlan(ctx context.Context) error {
 	return nil
 }
 
-// publishCatalog stores the listings of a full check for other goroutines to use, and schedules the next full check.
+// publishCatalog stores the listings of a full check for other goroutines to use, and schedules the
+// next full check.
 func (w *writer) publishCatalog(c *catalog.Catalog) {
 	own := c.Listed[w.record.Timeline]
 	w.nextFullCheck = time.Now().Add(checkInterval * time.Duration(1+len(own.Chunks)/chunksPerCheck))
 	w.update(func(*archive.Status) {
-		// A timeline can conflict with others only once it has data, so look for conflicts when its first data appears.
+		// A timeline can conflict with others only once it has data, so look for conflicts when its
+		// first data appears.
 		if before := w.planTimelines[own.Name]; own.NewestObject() != nil && (before == nil || before.NewestObject() == nil) {
 			wait.Wake(w.wakeDetector)
 		}
@@ -140,8 +144,8 @@ func (w *writer) publishCatalog(c *catalog.Catalog) {
 	})
 }
 
-// hasOtherLogObject reports whether t contains an object whose last entry differs from this member's raft log. A copy of
-// the cluster must have written such an object.
+// hasOtherLogObject reports whether t contains an object whose last entry differs from this
+// member's raft log. A copy of the cluster must have written such an object.
 func (w *writer) hasOtherLogObject(ctx context.Context, t *catalog.TimelineObjects) (bool, error) {
 	objects := slices.DeleteFunc(t.Objects(), func(o *catalog.Object) bool { return w.checkedObjects[o.Name] })
 	if w.leads() && slices.ContainsFunc(objects, func(o *catalog.Object) bool { return o.Index > w.cfg.State.State().Index }) {
@@ -153,7 +157,8 @@ func (w *writer) hasOtherLogObject(ctx context.Context, t *catalog.TimelineObjec
 	return slices.ContainsFunc(objects, func(o *catalog.Object) bool { return h.match(o.Index, o.Fingerprint) == otherLog }), nil
 }
 
-// reset makes the writer's next step read the archive from scratch. Until then, no write counts as archived.
+// reset makes the writer's next step read the archive from scratch. Until then, no write counts as
+// archived.
 func (w *writer) reset() {
 	if w.baseResult != nil {
 		w.cancelBase()

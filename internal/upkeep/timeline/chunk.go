@@ -16,8 +16,8 @@ import (
 	"github.com/replkv/replkv/store"
 )
 
-// A chunk has the following layout, with sizes in bytes. Each CRC-32C covers everything before it, apart from other
-// checksums.
+// A chunk has the following layout, with sizes in bytes. Each CRC-32C covers everything before it,
+// apart from other checksums.
 //
 //	magic (8) | length of the name (2) | name | fingerprint of the entry before the first (8) | CRC-32C (4)
 //	{ type (1) | term (8) | time (8) | length (4) | data | CRC-32C (4) } for each entry
@@ -36,8 +36,8 @@ type logReader interface {
 	GetLog(index uint64, l *raft.Log) error
 }
 
-// describeChunk returns the name and size of the chunk that holds the log entries after the object head, up to the state
-// st. It reads the entries, because the name records their timestamps.
+// describeChunk returns the name and size of the chunk that holds the log entries after the object
+// head, up to the state st. It reads the entries, because the name records their timestamps.
 //
 // The upload reads the entries a second time, so that no chunk has to be buffered.
 func describeChunk(head *catalog.Object, st store.State, key catalog.EncryptionKeyID, log logReader) (*catalog.Object, error) {
@@ -61,7 +61,8 @@ func describeChunk(head *catalog.Object, st store.State, key catalog.EncryptionK
 	return o, nil
 }
 
-// writeChunk encodes the log entries of the chunk o to w. previous is the fingerprint of the entry before them.
+// writeChunk encodes the log entries of the chunk o to w. previous is the fingerprint of the entry
+// before them.
 func writeChunk(w io.Writer, o *catalog.Object, previous uint64, log logReader) error {
 	be, sum := binary.BigEndian, crc32.New(castagnoli)
 	summed := io.MultiWriter(sum, w)

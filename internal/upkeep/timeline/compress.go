@@ -13,10 +13,12 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// zstdWindowBytes is the size of the compression window, which limits the memory that compression uses.
+// zstdWindowBytes is the size of the compression window, which limits the memory that compression
+// uses.
 const zstdWindowBytes = 1 << 20
 
-// layoutFor returns the version that a timeline's owner record must have before an object of this data format is uploaded.
+// layoutFor returns the version that a timeline's owner record must have before an object of this
+// data format is uploaded.
 func layoutFor(format kv.Format) int {
 	if format >= command.Format3 {
 		return catalog.CompressedLayout
@@ -27,8 +29,8 @@ func layoutFor(format kv.Format) int {
 // compressor compresses one object at a time with zstd. Its zero value is ready for use.
 type compressor struct{ zstd *zstd.Encoder }
 
-// compress calls write with a writer that compresses to w. If the data format of o predates compression, write gets w
-// itself.
+// compress calls write with a writer that compresses to w. If the data format of o predates
+// compression, write gets w itself.
 func (e *compressor) compress(w io.Writer, o *catalog.Object, write func(io.Writer) error) (err error) {
 	if layoutFor(o.Format) < catalog.CompressedLayout {
 		return write(w)
@@ -48,7 +50,8 @@ func (e *compressor) compress(w io.Writer, o *catalog.Object, write func(io.Writ
 
 var zstdMagic = []byte{0x28, 0xb5, 0x2f, 0xfd}
 
-// Decompress returns the content of r, which may or may not be compressed. If it is not, and r can seek, the result is r.
+// Decompress returns the content of r, which may or may not be compressed. If it is not, and r can
+// seek, the result is r.
 func Decompress(r io.Reader) (io.Reader, error) {
 	magic := make([]byte, len(zstdMagic))
 	n, err := io.ReadFull(r, magic)
@@ -69,8 +72,9 @@ func Decompress(r io.Reader) (io.Reader, error) {
 	return whole, nil
 }
 
-// raiseLayoutVersion stores the owner record own with a higher version if the object o needs one. The leader's next step
-// does so too, but the cluster's data format may have been upgraded since its last step.
+// raiseLayoutVersion stores the owner record own with a higher version if the object o needs one.
+// The leader's next step does so too, but the cluster's data format may have been upgraded since
+// its last step.
 func (u *Uploader) raiseLayoutVersion(ctx context.Context, own *catalog.OwnerRecord, o *catalog.Object) error {
 	raised := *own
 	if raised.Version = layoutFor(o.Format); raised.Version <= own.Version {

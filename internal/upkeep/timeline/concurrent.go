@@ -13,32 +13,34 @@ import (
 	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
-// This file detects concurrent writers: other clusters that write into the same archive while this one runs. It needs no
-// clock, because it compares one listing with the next. own.go handles a copy of the cluster that writes into the same
-// timeline.
+// This file detects concurrent writers: other clusters that write into the same archive while this
+// one runs. It needs no clock, because it compares one listing with the next. own.go handles a copy
+// of the cluster that writes into the same timeline.
 //
-// A timeline that descends from the leader's own has a concurrent writer, and so has a branch that has grown since the
-// previous listing.
+// A timeline that descends from the leader's own has a concurrent writer, and so has a branch that
+// has grown since the previous listing.
 
-// firstFullScanDelay is how long a leader with RestoreEmpty waits before it first lists the whole bucket, to find timelines
-// that have lost their owner records. It repeats that scan at every maxPruneInterval.
+// firstFullScanDelay is how long a leader with RestoreEmpty waits before it first lists the whole
+// bucket, to find timelines that have lost their owner records. It repeats that scan at every
+// maxPruneInterval.
 const firstFullScanDelay = 10 * time.Minute
 
-// concurrentWriterDetector remembers what a leader has seen of the other timelines in the archive, to notice when they
-// grow.
+// concurrentWriterDetector remembers what a leader has seen of the other timelines in the archive,
+// to notice when they grow.
 type concurrentWriterDetector struct {
 	*Uploader
 	previous  catalog.Metadata                    // as of the previous round
 	timelines map[string]*catalog.TimelineObjects // the latest listing of each timeline; nil before the first round
 	appeared  map[string]bool                     // the timelines that got their first owner record since the first round
-	// Timelines that are not expected to grow are listed again only at nextIdleListing. idleInterval doubles after each
-	// such listing.
+	// Timelines that are not expected to grow are listed again only at nextIdleListing.
+	// idleInterval doubles after each such listing.
 	nextIdleListing time.Time
 	idleInterval    time.Duration
 	nextFullScan    time.Time
 }
 
-// watchConcurrentWriters periodically checks whether another cluster writes into the archive, until ctx is done.
+// watchConcurrentWriters periodically checks whether another cluster writes into the archive, until
+// ctx is done.
 func (w *writer) watchConcurrentWriters(ctx context.Context) {
 	watch := &concurrentWriterDetector{Uploader: w.Uploader, appeared: map[string]bool{}, nextFullScan: time.Now().Add(firstFullScanDelay)}
 	for pause := checkInterval; wait.Pause(ctx, w.wakeDetector, pause) == nil; {
@@ -49,8 +51,8 @@ func (w *writer) watchConcurrentWriters(ctx context.Context) {
 	}
 }
 
-// detect runs one round of the check. It uploads a marker for each newly found concurrent writer of the timeline own, and
-// updates the alarm.
+// detect runs one round of the check. It uploads a marker for each newly found concurrent writer of
+// the timeline own, and updates the alarm.
 func (w *concurrentWriterDetector) detect(ctx context.Context, own string) error {
 	meta, err := w.readMetadata(ctx)
 	if err != nil {
@@ -79,8 +81,8 @@ func (w *concurrentWriterDetector) detect(ctx context.Context, own string) error
 	return err
 }
 
-// timelinesToWatch returns the timelines that a restore would consider: those that are not historical, including any that
-// have data but no owner record.
+// timelinesToWatch returns the timelines that a restore would consider: those that are not
+// historical, including any that have data but no owner record.
 func (w *concurrentWriterDetector) timelinesToWatch(ctx context.Context, meta catalog.Metadata) ([]string, error) {
 	var unowned []string
 	for name, t := range w.timelines {
@@ -106,8 +108,9 @@ func (w *concurrentWriterDetector) timelinesToWatch(ctx context.Context, meta ca
 	return slices.Compact(names), nil
 }
 
-// listTimelines returns the objects of own and of the named timelines. To save requests, it reuses the writer's listings of
-// the timelines in its restore plan, and the previous listings of idle timelines until those are due again.
+// listTimelines returns the objects of own and of the named timelines. To save requests, it reuses
+// the writer's listings of the timelines in its restore plan, and the previous listings of idle
+// timelines until those are due again.
 func (w *concurrentWriterDetector) listTimelines(ctx context.Context, meta catalog.Metadata, own string, names []string) (tips map[string]*catalog.TimelineObjects, err error) {
 	if !meta.SameNames(w.previous) {
 		w.nextIdleListing, w.idleInterval = time.Time{}, checkInterval
@@ -142,8 +145,8 @@ func (w *concurrentWriterDetector) listTimelines(ctx context.Context, meta catal
 	return tips, nil
 }
 
-// markConcurrentWriters uploads markers which say that the timeline own was written at the same time as each of others. The
-// returned metadata includes these facts even if an upload fails.
+// markConcurrentWriters uploads markers which say that the timeline own was written at the same
+// time as each of others. The returned metadata includes these facts even if an upload fails.
 func (u *Uploader) markConcurrentWriters(ctx context.Context, meta catalog.Metadata, own string, others []string) (_ catalog.Metadata, err error) {
 	meta.ConcurrentWriters = maps.Clone(meta.ConcurrentWriters)
 	for _, name := range others {
@@ -158,8 +161,8 @@ func (u *Uploader) markConcurrentWriters(ctx context.Context, meta catalog.Metad
 	return meta, err
 }
 
-// markRestoredClusters is a stopping leader's last check for concurrent writers. It finds a cluster that was restored from
-// this one's timeline a moment ago.
+// markRestoredClusters is a stopping leader's last check for concurrent writers. It finds a cluster
+// that was restored from this one's timeline a moment ago.
 func (u *Uploader) markRestoredClusters(ctx context.Context) {
 	s := u.Status()
 	if !s.Uploading || s.Timeline == "" {

@@ -10,15 +10,17 @@ import (
 	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
-// A follower first polls the archive for a write when the write is MaxLoss plus firstPollDelay old, and then at every
-// checkInterval. It raises an alarm if the write is still missing at the age of MaxLoss plus followerGrace.
+// A follower first polls the archive for a write when the write is MaxLoss plus firstPollDelay old,
+// and then at every checkInterval. It raises an alarm if the write is still missing at the age of
+// MaxLoss plus followerGrace.
 const firstPollDelay, followerGrace = 10 * time.Second, 25 * time.Second
 
-// followerMonitor is what an Uploader runs while another member leads. It checks that this member sees the leader's uploads
-// and could restore them, and it lets raft truncate the part of the log that the archive has.
+// followerMonitor is what an Uploader runs while another member leads. It checks that this member
+// sees the leader's uploads and could restore them, and it lets raft truncate the part of the log
+// that the archive has.
 //
-// It also lists the archive after every quarter of SnapshotLogBytes. It plans a whole restore at its start, for each new
-// leader, every hour, and more often while the archive is not reliable.
+// It also lists the archive after every quarter of SnapshotLogBytes. It plans a whole restore at
+// its start, for each new leader, every hour, and more often while the archive is not reliable.
 type followerMonitor struct {
 	*Uploader
 	seen          chunkBoundary // the newest state that was found in the archive
@@ -76,8 +78,8 @@ func (f *followerMonitor) schedule(newest chunkBoundary) {
 	}
 }
 
-// checkLag compares the end of the archive with the write that the follower expects there, and raises an alarm if the write
-// is overdue. end and err are the results of pollArchive.
+// checkLag compares the end of the archive with the write that the follower expects there, and
+// raises an alarm if the write is overdue. end and err are the results of pollArchive.
 func (f *followerMonitor) checkLag(now time.Time, end archive.Point, err error) {
 	switch age := now.Sub(f.awaited.at); {
 	case f.awaited.at.IsZero():
@@ -107,8 +109,8 @@ func (f *followerMonitor) checkLag(now time.Time, end archive.Point, err error) 
 	}
 }
 
-// noteLag saves since when the follower has not seen its changes in the archive. If this member begins to upload, the lag
-// that it reports counts from that time.
+// noteLag saves since when the follower has not seen its changes in the archive. If this member
+// begins to upload, the lag that it reports counts from that time.
 func (f *followerMonitor) noteLag() {
 	f.update(func(*archive.Status) {
 		if f.saved.BehindSince.IsZero() && !f.awaited.at.IsZero() {
@@ -117,8 +119,9 @@ func (f *followerMonitor) noteLag() {
 	})
 }
 
-// pollArchive returns the newest point of the cluster's timeline, or zero if the archive has no such timeline. If reviews
-// is true, it also plans a whole restore and updates the archive's health.
+// pollArchive returns the newest point of the cluster's timeline, or zero if the archive has no
+// such timeline. If reviews is true, it also plans a whole restore and updates the archive's
+// health.
 func (f *followerMonitor) pollArchive(ctx context.Context, reviews bool) (end archive.Point, err error) {
 	meta, err := f.readMetadata(ctx)
 	if err != nil {
@@ -140,8 +143,8 @@ func (f *followerMonitor) pollArchive(ctx context.Context, reviews bool) (end ar
 		}
 	}
 	if !reviews || (own.Timeline == "" && f.cfg.DirectoryIDs() == nil) {
-		// Without the directory IDs, the member may fail to recognize its cluster's owner record, so it draws no
-		// conclusion.
+		// Without the directory IDs, the member may fail to recognize its cluster's owner record,
+		// so it draws no conclusion.
 		return end, nil
 	}
 	if own.Timeline != "" {
@@ -154,8 +157,8 @@ func (f *followerMonitor) pollArchive(ctx context.Context, reviews bool) (end ar
 	if f.needsRecheck() {
 		f.recheckSince = cmp.Or(f.recheckSince, time.Now())
 		if x == nil && !f.wasUnreliable {
-			// Only the leader can tell whether the first base backup is still missing, or this member is configured with
-			// another archive. So allow some time before reporting it.
+			// Only the leader can tell whether the first base backup is still missing, or this
+			// member is configured with another archive. So allow some time before reporting it.
 			f.update(func(*archive.Status) { f.graceUntil = f.recheckSince.Add(f.cfg.Archive.MaxLoss + followerGrace) })
 		}
 		pause = min(time.Since(f.recheckSince)/8, checkInterval)

@@ -9,9 +9,10 @@ import (
 	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
-// planOwnRestore lists the objects that a restore of the cluster's newest data would read, and returns the plan for that,
-// which may be nil. If this member suspects the base backups of a wrong value, it also uploads a marker that says so. own
-// is the cluster's owner record, which listings may not return yet.
+// planOwnRestore lists the objects that a restore of the cluster's newest data would read, and
+// returns the plan for that, which may be nil. If this member suspects the base backups of a wrong
+// value, it also uploads a marker that says so. own is the cluster's owner record, which listings
+// may not return yet.
 func (u *Uploader) planOwnRestore(ctx context.Context, own *catalog.OwnerRecord) (*catalog.Catalog, *catalog.Plan, error) {
 	meta, _ := u.cachedMetadata()
 	c, err := u.reader.catalogFor(ctx, meta.WithOwnRecord(own), own.Timeline)
@@ -30,8 +31,8 @@ func (u *Uploader) planOwnRestore(ctx context.Context, own *catalog.OwnerRecord)
 	return c, p, nil
 }
 
-// updateHealth updates the archive's health from p, the plan that restores the cluster's newest data. p is nil if there is
-// no such plan, or if the cluster's next chunk cannot continue it.
+// updateHealth updates the archive's health from p, the plan that restores the cluster's newest
+// data. p is nil if there is no such plan, or if the cluster's next chunk cannot continue it.
 func (u *Uploader) updateHealth(own *catalog.OwnerRecord, p *catalog.Plan) {
 	if p != nil {
 		u.decryption.require(p.Objects(), true)
@@ -47,7 +48,8 @@ func (u *Uploader) updateHealth(own *catalog.OwnerRecord, p *catalog.Plan) {
 	})
 }
 
-// suspectUpTo returns the log index up to which this member suspects the base backups of containing a wrong value, or 0.
+// suspectUpTo returns the log index up to which this member suspects the base backups of containing
+// a wrong value, or 0.
 func (u *Uploader) suspectUpTo() uint64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -59,11 +61,11 @@ func (u *Uploader) markSuspect(index uint64) {
 	u.update(func(*archive.Status) { u.saved.SuspectUpTo = max(u.saved.SuspectUpTo, index) })
 }
 
-// noteDivergence marks all existing base backups as suspect if this member's state was found to differ from that of other
-// members. It returns true in that case.
+// noteDivergence marks all existing base backups as suspect if this member's state was found to
+// differ from that of other members. It returns true in that case.
 //
-// Nothing independent confirms the values in a base backup. So this applies if the member is outvoted, is repaired as the
-// leader, or sees a dispute end.
+// Nothing independent confirms the values in a base backup. So this applies if the member is
+// outvoted, is repaired as the leader, or sees a dispute end.
 func (u *Uploader) noteDivergence() bool {
 	differed := u.cfg.Dir.HasDiffered()
 	if differed {
@@ -72,15 +74,16 @@ func (u *Uploader) noteDivergence() bool {
 	return differed
 }
 
-// hasUnpublishedSuspicion reports whether this member suspects base backups of a wrong value, and the archive has no marker
-// for that yet.
+// hasUnpublishedSuspicion reports whether this member suspects base backups of a wrong value, and
+// the archive has no marker for that yet.
 func (u *Uploader) hasUnpublishedSuspicion() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.saved.SuspectUpTo > u.publishedSuspectUpTo
 }
 
-// needsRecheck reports whether the archive has a known problem, so that the member should check it again soon.
+// needsRecheck reports whether the archive has a known problem, so that the member should check it
+// again soon.
 func (u *Uploader) needsRecheck() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -14,8 +14,8 @@ import (
 	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
-// decryptionCheck verifies that a member with RestoreEmpty could decrypt the objects that an automatic restore needs. For
-// each encryption key, it decrypts the beginning of one object.
+// decryptionCheck verifies that a member with RestoreEmpty could decrypt the objects that an
+// automatic restore needs. For each encryption key, it decrypts the beginning of one object.
 type decryptionCheck struct {
 	bucket  *bucket
 	changed chan struct{}
@@ -25,7 +25,8 @@ type decryptionCheck struct {
 	samples  map[catalog.EncryptionKeyID]*catalog.Object // one object for each key that is needed and not yet verified
 }
 
-// require records objects that a restore needs. If all is true, they replace the objects of earlier calls.
+// require records objects that a restore needs. If all is true, they replace the objects of earlier
+// calls.
 func (k *decryptionCheck) require(objects []*catalog.Object, all bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -43,8 +44,8 @@ func (k *decryptionCheck) require(objects []*catalog.Object, all bool) {
 	}
 }
 
-// hasUnverifiedKey reports whether a restore needs an encryption key, other than own, with which no decryption has
-// succeeded yet.
+// hasUnverifiedKey reports whether a restore needs an encryption key, other than own, with which no
+// decryption has succeeded yet.
 func (k *decryptionCheck) hasUnverifiedKey(own catalog.EncryptionKeyID) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()

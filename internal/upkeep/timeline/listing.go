@@ -10,8 +10,8 @@ import (
 	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
-// This file lists a whole archive for a restore. It cannot find the timelines by their owner records alone, because those
-// records may have been lost.
+// This file lists a whole archive for a restore. It cannot find the timelines by their owner
+// records alone, because those records may have been lost.
 
 // listingScope says which timelines of an archive are read into a catalog.
 type listingScope bool
@@ -27,12 +27,12 @@ type bucketListing struct {
 	skippedChunks bool // the chunks of some timelines were not listed
 }
 
-// minChunksToSkip is how many chunks of a timeline a listing reads before it skips the rest. Fewer are cheaper to list than
-// to skip with a new request.
+// minChunksToSkip is how many chunks of a timeline a listing reads before it skips the rest. Fewer
+// are cheaper to list than to skip with a new request.
 const minChunksToSkip = 16
 
-// listBucket lists the whole bucket. Unless d is wholeArchive, it skips the chunks of long timelines, once the server has
-// shown that it lists in sorted order.
+// listBucket lists the whole bucket. Unless d is wholeArchive, it skips the chunks of long
+// timelines, once the server has shown that it lists in sorted order.
 func (r *reader) listBucket(ctx context.Context, d listingScope) (l bucketListing, err error) {
 	l.objects = map[string][]archive.Object{}
 	previous := ""
@@ -72,7 +72,8 @@ func (r *reader) catalog(ctx context.Context, d listingScope) (*catalog.Catalog,
 	l, err := r.listBucket(ctx, d)
 	meta := catalog.ParseMetadata(l.objects[strings.TrimSuffix(catalog.MetadataDir, "/")])
 	if err == nil && l.skippedChunks {
-		// List the owner records separately, so that finding their timelines does not depend on the server's order.
+		// List the owner records separately, so that finding their timelines does not depend on the
+		// server's order.
 		meta, err = r.listMetadata(ctx)
 	}
 	if err != nil {

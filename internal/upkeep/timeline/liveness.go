@@ -17,19 +17,20 @@ import (
 	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
-// This file keeps empty members from restoring a second cluster while a first one runs that they cannot reach. A running
-// cluster regularly uploads a liveness marker, which is an object with a random name. Empty members watch for new names, so
-// no clocks are compared.
+// This file keeps empty members from restoring a second cluster while a first one runs that they
+// cannot reach. A running cluster regularly uploads a liveness marker, which is an object with a
+// random name. Empty members watch for new names, so no clocks are compared.
 
 const (
 	livenessDir      = "alive/"
 	livenessInterval = 10 * time.Second
-	// livenessUploadTimeout limits the upload of one liveness marker, so that an upload that hangs leaves time for a retry.
+	// livenessUploadTimeout limits the upload of one liveness marker, so that an upload that hangs
+	// leaves time for a retry.
 	livenessUploadTimeout = 5 * time.Second
 	// livenessPollInterval is how often a member that wants to restore lists the liveness markers.
 	livenessPollInterval = 2 * time.Second
-	// maxLivenessMarkers is how many undeleted liveness markers raise an alarm. A leader writes that many in six days, and
-	// an automatic restore lists them all about six times.
+	// maxLivenessMarkers is how many undeleted liveness markers raise an alarm. A leader writes
+	// that many in six days, and an automatic restore lists them all about six times.
 	maxLivenessMarkers = 50_000
 )
 
@@ -41,8 +42,8 @@ func putLivenessMarker(ctx context.Context, b *bucket, name string) error {
 	return b.putBytes(ctx, name, catalog.MarkerContent)
 }
 
-// listLivenessMarkers returns the names of up to most liveness markers. It has no overall timeout, because the markers pile
-// up in a bucket that refuses deletions.
+// listLivenessMarkers returns the names of up to most liveness markers. It has no overall timeout,
+// because the markers pile up in a bucket that refuses deletions.
 func listLivenessMarkers(ctx context.Context, b *bucket, most int) (names []string, err error) {
 	err = b.list(ctx, livenessDir, "", func(o archive.Object) error {
 		if names = append(names, o.Name); len(names) == most {
@@ -75,8 +76,8 @@ func (s *livenessWriter) putMarker(ctx context.Context) error {
 	return nil
 }
 
-// deleteOld deletes this writer's older liveness markers, and those named in others. It keeps this writer's newest marker,
-// and stops at the first error.
+// deleteOld deletes this writer's older liveness markers, and those named in others. It keeps this
+// writer's newest marker, and stops at the first error.
 func (s *livenessWriter) deleteOld(ctx context.Context, others []string) error {
 	s.mu.Lock()
 	newest, names := s.newest, append(s.old, others...)
@@ -104,16 +105,17 @@ func (w *writer) writeLivenessMarkers(ctx context.Context) {
 	}
 }
 
-// shouldSignalLiveness reports whether this member should keep empty members from restoring. A member that does not lead
-// does so only if the owner records show that no restored cluster has replaced its own.
+// shouldSignalLiveness reports whether this member should keep empty members from restoring. A
+// member that does not lead does so only if the owner records show that no restored cluster has
+// replaced its own.
 func (w *writer) shouldSignalLiveness() bool {
 	meta, _ := w.cachedMetadata()
 	own := w.Status().Timeline
 	return !meta.Retired[own] && (w.leads() || (own != "" && w.Report().Superseded == nil))
 }
 
-// sweepLivenessMarkers periodically deletes the liveness markers that other members have left. It raises an alarm if too
-// many cannot be deleted.
+// sweepLivenessMarkers periodically deletes the liveness markers that other members have left. It
+// raises an alarm if too many cannot be deleted.
 func (w *writer) sweepLivenessMarkers(ctx context.Context) {
 	for pause := time.Duration(0); wait.Pause(ctx, nil, pause) == nil; {
 		names, err := listLivenessMarkers(ctx, w.liveness.bucket, maxLivenessMarkers)
@@ -135,8 +137,9 @@ func (w *writer) sweepLivenessMarkers(ctx context.Context) {
 	}
 }
 
-// activityDetector finds out whether a running cluster uses the archive. It watches for new liveness markers. It also
-// watches for new owner records and uploads, because a cluster without RestoreEmpty writes no markers.
+// activityDetector finds out whether a running cluster uses the archive. It watches for new
+// liveness markers. It also watches for new owner records and uploads, because a cluster without
+// RestoreEmpty writes no markers.
 type activityDetector struct {
 	*reader
 	followedTimeline string                 // see archive.Config.Timeline
@@ -151,8 +154,8 @@ func newActivityDetector(cfg archive.Config) *activityDetector {
 
 var errClusterAlive = errors.New("a cluster that this member cannot see has left a sign of life in the archive")
 
-// checkActivity returns errClusterAlive if the archive has a liveness marker, an owner record or a log entry that earlier
-// calls have not seen.
+// checkActivity returns errClusterAlive if the archive has a liveness marker, an owner record or a
+// log entry that earlier calls have not seen.
 func (s *activityDetector) checkActivity(ctx context.Context) error {
 	names, err := listLivenessMarkers(ctx, s.bucket, math.MaxInt)
 	for _, name := range names {
@@ -166,8 +169,8 @@ func (s *activityDetector) checkActivity(ctx context.Context) error {
 	return err
 }
 
-// checkNewUploads returns errClusterAlive if a timeline has an owner record or a log entry that earlier calls have not
-// seen.
+// checkNewUploads returns errClusterAlive if a timeline has an owner record or a log entry that
+// earlier calls have not seen.
 func (s *activityDetector) checkNewUploads(ctx context.Context) error {
 	meta, err := s.readMetadata(ctx)
 	if err != nil {
@@ -200,8 +203,8 @@ func (s *activityDetector) checkNewUploads(ctx context.Context) error {
 	return cmp.Or(alive, err)
 }
 
-// awaitQuietPeriod returns once the archive has shown no activity, and no listing has failed, for quietPeriod. It passes
-// the reason for waiting to reportWait.
+// awaitQuietPeriod returns once the archive has shown no activity, and no listing has failed, for
+// quietPeriod. It passes the reason for waiting to reportWait.
 func (s *activityDetector) awaitQuietPeriod(ctx context.Context, quietPeriod time.Duration, reportWait func(error)) error {
 	s.checkActivity(ctx) // only records what exists already; the loop below handles errors
 	reportWait(fmt.Errorf("it restores from the archive once that has shown no sign of life for %v", catalog.QuietPeriod))
@@ -219,9 +222,9 @@ func (s *activityDetector) awaitQuietPeriod(ctx context.Context, quietPeriod tim
 	}
 }
 
-// runExclusively runs fn while it uploads liveness markers, and fails if any other member shows activity during that time.
-// Of two concurrent callers, at least one sees the other, because each lists the markers after it has uploaded its first
-// one.
+// runExclusively runs fn while it uploads liveness markers, and fails if any other member shows
+// activity during that time. Of two concurrent callers, at least one sees the other, because each
+// lists the markers after it has uploaded its first one.
 func (s *activityDetector) runExclusively(ctx context.Context, fn func(context.Context) error) error {
 	putMarker := func(ctx context.Context) error {
 		name := newLivenessMarkerName()

@@ -10,14 +10,16 @@ import (
 	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
-// This file decides which timeline in the archive is the cluster's own. A cluster that was started from copies of the disks
-// has the same directory IDs and the same history ID as the original. But each start of a member appends a log entry that
-// no other start has, so the fingerprints of the entries tell the two clusters apart.
+// This file decides which timeline in the archive is the cluster's own. A cluster that was started
+// from copies of the disks has the same directory IDs and the same history ID as the original. But
+// each start of a member appends a log entry that no other start has, so the fingerprints of the
+// entries tell the two clusters apart.
 //
-// If the log no longer has an object's entry, the member uses the timeline that it remembers, and starts with a new base
-// backup. Disks that were set back to a snapshot count as a copy, too.
+// If the log no longer has an object's entry, the member uses the timeline that it remembers, and
+// starts with a new base backup. Disks that were set back to a snapshot count as a copy, too.
 
-// logMatch is the result of comparing an archived log entry with the entry at the same index in the member's raft log.
+// logMatch is the result of comparing an archived log entry with the entry at the same index in the
+// member's raft log.
 type logMatch int
 
 const (
@@ -30,8 +32,8 @@ const (
 type committedLog struct {
 	log     logReader
 	applied uint64
-	// complete is true if the member had applied all committed entries when the archive was listed. An archived entry
-	// beyond its applied index must then come from another log.
+	// complete is true if the member had applied all committed entries when the archive was listed.
+	// An archived entry beyond its applied index must then come from another log.
 	complete bool
 }
 
@@ -49,7 +51,8 @@ func (h committedLog) match(index, fingerprint uint64) logMatch {
 	return otherLog
 }
 
-// candidateTimeline is a timeline whose owner record names this cluster. A copy of the cluster may have written it, too.
+// candidateTimeline is a timeline whose owner record names this cluster. A copy of the cluster may
+// have written it, too.
 type candidateTimeline struct {
 	record           *catalog.OwnerRecord
 	objects          *catalog.TimelineObjects
@@ -58,7 +61,8 @@ type candidateTimeline struct {
 	firstOtherObject *catalog.Object // the earliest object that comes from another log, or nil
 }
 
-// compareWithLog compares the objects of a candidate timeline with the member's log, and stores the result in x.
+// compareWithLog compares the objects of a candidate timeline with the member's log, and stores the
+// result in x.
 func (h committedLog) compareWithLog(x *candidateTimeline) {
 	c, tip := x.record, x.objects
 	if tip.NewestObject() == nil {
@@ -74,11 +78,13 @@ func (h committedLog) compareWithLog(x *candidateTimeline) {
 	}
 }
 
-// chooseTimeline returns the timeline that the cluster has written last, or nil. all is sorted with the newest owner record
-// first, and remembered is the timeline that this member chose before. If ok is false, the cluster's log does not continue
-// that timeline, and the cluster must split off a new one.
+// chooseTimeline returns the timeline that the cluster has written last, or nil. all is sorted with
+// the newest owner record first, and remembered is the timeline that this member chose before. If
+// ok is false, the cluster's log does not continue that timeline, and the cluster must split off a
+// new one.
 func chooseTimeline(all []*candidateTimeline, remembered string) (x *candidateTimeline, ok bool) {
-	// A leader follows the newest owner record, so an older record of a timeline without data is obsolete.
+	// A leader follows the newest owner record, so an older record of a timeline without data is
+	// obsolete.
 	all = slices.DeleteFunc(slices.Clone(all), func(x *candidateTimeline) bool {
 		return x.objects.NewestObject() == nil && x.match != sameLog && x != all[0]
 	})
@@ -103,23 +109,24 @@ func (h committedLog) chooseTimeline(all []*candidateTimeline, remembered string
 	return chooseTimeline(all, remembered)
 }
 
-// isFinal reports whether every later leader will choose this timeline too. The first owner record of a new cluster can
-// still be replaced until its timeline has data.
+// isFinal reports whether every later leader will choose this timeline too. The first owner record
+// of a new cluster can still be replaced until its timeline has data.
 func (x *candidateTimeline) isFinal() bool {
 	return x.objects.NewestObject() != nil || x.record.Origin.Timeline != ""
 }
 
-// hasOnlyRecord reports whether the timeline consists of an owner record alone: it has no data, and was not split off
-// another timeline.
+// hasOnlyRecord reports whether the timeline consists of an owner record alone: it has no data, and
+// was not split off another timeline.
 func (x *candidateTimeline) hasOnlyRecord() bool {
 	return x.objects.NewestObject() == nil && !x.record.Split
 }
 
-// maxDisowned limits the fingerprints in an owner record, to keep the record below catalog.MaxOwnerRecordBytes.
+// maxDisowned limits the fingerprints in an owner record, to keep the record below
+// catalog.MaxOwnerRecordBytes.
 const maxDisowned = 10_000
 
-// splitRecord returns the owner record of a new timeline that branches off x just before the first object that a copy of
-// the cluster has written there.
+// splitRecord returns the owner record of a new timeline that branches off x just before the first
+// object that a copy of the cluster has written there.
 func (h committedLog) splitRecord(x *candidateTimeline, identities []string, term uint64) *catalog.OwnerRecord {
 	c := &catalog.OwnerRecord{Split: true, Origin: catalog.Origin{Timeline: x.record.Timeline, FollowedTimeline: x.record.Origin.FollowedTimeline}, Retention: x.record.Retention}
 	other := cmp.Or(x.firstOtherObject, &catalog.Object{})
@@ -137,8 +144,9 @@ func (h committedLog) splitRecord(x *candidateTimeline, identities []string, ter
 	return c
 }
 
-// listCandidates lists the timelines whose owner records contain one of these identity hashes. For the timeline that the
-// member has used before, it omits the chunks that end before the log index from.
+// listCandidates lists the timelines whose owner records contain one of these identity hashes. For
+// the timeline that the member has used before, it omits the chunks that end before the log index
+// from.
 func (u *Uploader) listCandidates(ctx context.Context, meta catalog.Metadata, identities []string, from uint64) (out []*candidateTimeline, err error) {
 	own, remembered := meta.RecordsWithIdentity(identities), u.savedTimeline()
 	unowned := remembered != "" && !meta.HasRecord(remembered) // the archive has lost the timeline's owner records

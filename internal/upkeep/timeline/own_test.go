@@ -15,7 +15,8 @@ import (
 )
 
 func TestChoose(t *testing.T) {
-	// A word is a timeline's name and what the log says about it. The newest owner record comes first, and "-" has no data.
+	// A word is a timeline's name and what the log says about it. The newest owner record comes
+	// first, and "-" has no data.
 	for _, c := range []struct{ candidates, remembered, want string }{
 		{"", "", "none"},
 		{"a:ours", "", "a"},
@@ -73,7 +74,8 @@ func TestSplit(t *testing.T) {
 	}
 }
 
-// TestBranches has the timeline a, which b continues, which c continues. d comes from the middle of a.
+// TestBranches has the timeline a, which b continues, which c continues. d comes from the middle of
+// a.
 func TestBranches(t *testing.T) {
 	for _, c := range []struct {
 		marks, line, want string

@@ -9,9 +9,9 @@ import (
 	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
-// checkPlaintextAllowed guards against turning encryption off by accident. It returns an error if unencrypted uploads to
-// the timeline tip would follow encrypted data. If tip is empty, it checks the timeline that tip was restored from, or
-// every timeline in the archive if there is none.
+// checkPlaintextAllowed guards against turning encryption off by accident. It returns an error if
+// unencrypted uploads to the timeline tip would follow encrypted data. If tip is empty, it checks
+// the timeline that tip was restored from, or every timeline in the archive if there is none.
 func checkPlaintextAllowed(ctx context.Context, r *reader, meta catalog.Metadata, tip *catalog.TimelineObjects, from catalog.Origin) error {
 	if tip.NewestObject() != nil {
 		return checkEndsUnencrypted(tip)

@@ -14,8 +14,9 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// put stores stand-ins for the objects of a timeline. "4" is a base at entry 4, "4?" one that has not been read back, "4!" one that
-// has been lost, and "5-7" a chunk. Entry n has the revision n, and was appended n hours after began.
+// put stores stand-ins for the objects of a timeline. "4" is a base at entry 4, "4?" one that has
+// not been read back, "4!" one that has been lost, and "5-7" a chunk. Entry n has the revision n,
+// and was appended n hours after began.
 func put(t *testing.T, b *membucket.Bucket, timeline string, began time.Time, objects string) {
 	for word := range strings.FieldsSeq(objects) {
 		from, to, isChunk := strings.Cut(strings.TrimRight(word, "?!"), "-")
@@ -69,7 +70,8 @@ func catalogOf(t *testing.T, b *membucket.Bucket) *catalog.Catalog {
 	return c
 }
 
-// planned returns the timeline and the objects that a restore would read, or why it cannot. Revision 0 is the newest point.
+// planned returns the timeline and the objects that a restore would read, or why it cannot.
+// Revision 0 is the newest point.
 func planned(t *testing.T, b *membucket.Bucket, timeline string, rev kv.Revision) (string, error) {
 	c, src := catalogOf(t, b), archive.Source{Timeline: timeline, Revision: rev}
 	tip, err := c.SelectBranch(src)

@@ -12,16 +12,18 @@ import (
 
 const (
 	maxPruneInterval = time.Hour
-	// sortedListingThreshold is how many names must arrive in sorted order before the server is assumed to sort its
-	// listings.
+	// sortedListingThreshold is how many names must arrive in sorted order before the server is
+	// assumed to sort its listings.
 	sortedListingThreshold = 100
 )
 
-// shorterRetentionDelay is how long a member must have led before it applies a shorter retention than the recorded one. If
-// the member runs on a copy of a disk, the original cluster has noticed the copy by then.
+// shorterRetentionDelay is how long a member must have led before it applies a shorter retention
+// than the recorded one. If the member runs on a copy of a disk, the original cluster has noticed
+// the copy by then.
 const shorterRetentionDelay = 5 * time.Minute
 
-// retention returns how long old backups of the leader's timeline are kept, given the retention in its owner record.
+// retention returns how long old backups of the leader's timeline are kept, given the retention in
+// its owner record.
 func (w *writer) retention(recorded time.Duration) time.Duration {
 	own := w.cfg.Archive.Retention
 	if own > 0 && (recorded < 0 || recorded > own) && time.Since(w.began) < shorterRetentionDelay {
@@ -66,7 +68,8 @@ func prune(ctx context.Context, r *reader, own *catalog.OwnerRecord, retention t
 	for _, c := range actions.Truncations {
 		chunks, err := chunksUpTo(ctx, r.bucket, c.Name, c.Index)
 		if err == nil {
-			// Delete the base backups first, so that the archive never offers a point whose chunks are missing.
+			// Delete the base backups first, so that the archive never offers a point whose chunks
+			// are missing.
 			err = r.deleteAll(ctx, slices.Concat(c.BaseNames(actions.Keep), slices.DeleteFunc(chunks, func(name string) bool { return actions.Keep[name] }), c.DeleteLast))
 		}
 		if err != nil {
@@ -76,8 +79,8 @@ func prune(ctx context.Context, r *reader, own *catalog.OwnerRecord, retention t
 	return nil
 }
 
-// readPruneInput lists what catalog.PruneInput needs. Of the historical timelines, it lists only those that may be old
-// enough to be deleted.
+// readPruneInput lists what catalog.PruneInput needs. Of the historical timelines, it lists only
+// those that may be old enough to be deleted.
 func readPruneInput(ctx context.Context, r *reader, own *catalog.OwnerRecord, retention time.Duration) (*catalog.PruneInput, error) {
 	e, found := &catalog.PruneInput{OwnRecord: own, Retention: retention, Now: time.Now()}, map[string]*catalog.TimelineObjects{}
 	meta, err := r.readMetadata(ctx)
@@ -85,7 +88,8 @@ func readPruneInput(ctx context.Context, r *reader, own *catalog.OwnerRecord, re
 		return nil, err
 	}
 	e.OwnRecordListed, meta = meta.IncludesRecord(own), meta.WithOwnRecord(own)
-	// get reuses a timeline's listing, unless a child's branch point needs an older base backup than that listing covers.
+	// get reuses a timeline's listing, unless a child's branch point needs an older base backup
+	// than that listing covers.
 	get := func(meta catalog.Metadata, name string, latestBase uint64) (t *catalog.TimelineObjects, err error) {
 		if t = found[name]; t == nil {
 			t, err = r.listTimeline(ctx, meta, name, 0, catalog.AnyIndex)
@@ -137,8 +141,8 @@ func (b *bucket) deleteAll(ctx context.Context, names []string) error {
 	return nil
 }
 
-// chunksUpTo returns the names of the chunks that end at or before index, oldest first. It ends the listing early once the
-// server has shown that it lists in sorted order.
+// chunksUpTo returns the names of the chunks that end at or before index, oldest first. It ends the
+// listing early once the server has shown that it lists in sorted order.
 func chunksUpTo(ctx context.Context, b *bucket, timeline string, index uint64) (names []string, err error) {
 	before, later := "", 0
 	err = b.list(ctx, timeline+catalog.ChunksDir, "", func(listed archive.Object) error {

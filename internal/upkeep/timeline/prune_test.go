@@ -69,8 +69,8 @@ func TestPrune(t *testing.T) {
 	}
 }
 
-// TestRunsAgain fails each call of the bucket, before or after its effect. No base may ever be left whose chunks are
-// gone, and the next run must delete the rest.
+// TestRunsAgain fails each call of the bucket, before or after its effect. No base may ever be left
+// whose chunks are gone, and the next run must delete the rest.
 func TestRunsAgain(t *testing.T) {
 	type ancestor struct {
 		name, objects string

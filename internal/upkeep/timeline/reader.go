@@ -30,8 +30,8 @@ type reader struct {
 	recordCache map[string]*catalog.OwnerRecord // by object name; an owner record never changes
 }
 
-// listMetadata lists the owner records and markers, without downloading any. If the whole bucket is missing, the error
-// matches fs.ErrNotExist.
+// listMetadata lists the owner records and markers, without downloading any. If the whole bucket is
+// missing, the error matches fs.ErrNotExist.
 func (r *reader) listMetadata(ctx context.Context) (catalog.Metadata, error) {
 	before := r.latest.Load()
 	if before == nil {
@@ -51,7 +51,8 @@ func (r *reader) listMetadata(ctx context.Context) (catalog.Metadata, error) {
 	return meta, err
 }
 
-// readMetadata is like listMetadata, but also downloads the owner records of all timelines that are not historical.
+// readMetadata is like listMetadata, but also downloads the owner records of all timelines that are
+// not historical.
 func (r *reader) readMetadata(ctx context.Context) (catalog.Metadata, error) {
 	meta, err := r.listMetadata(ctx)
 	if err != nil {
@@ -63,7 +64,8 @@ func (r *reader) readMetadata(ctx context.Context) (catalog.Metadata, error) {
 	return r.loadRecords(ctx, meta, meta.CurrentTimelines()...)
 }
 
-// loadRecords downloads the owner records of further timelines, and returns a copy of meta that includes them.
+// loadRecords downloads the owner records of further timelines, and returns a copy of meta that
+// includes them.
 func (r *reader) loadRecords(ctx context.Context, meta catalog.Metadata, timelines ...string) (catalog.Metadata, error) {
 	timelines = slices.DeleteFunc(slices.Clone(timelines), func(name string) bool { return meta.Loaded[name] || !meta.HasRecord(name) })
 	if len(timelines) == 0 {
@@ -127,8 +129,9 @@ func (r *reader) loadRecord(ctx context.Context, name string) (*catalog.OwnerRec
 	return c, nil
 }
 
-// listTimeline lists all base backups of a timeline, and its recent chunks. It omits the chunks that end before the log
-// index from, and those covered by the newest base backup whose index is at most latestBase.
+// listTimeline lists all base backups of a timeline, and its recent chunks. It omits the chunks
+// that end before the log index from, and those covered by the newest base backup whose index is at
+// most latestBase.
 func (r *reader) listTimeline(ctx context.Context, meta catalog.Metadata, timeline string, from, latestBase uint64) (*catalog.TimelineObjects, error) {
 	if from == 0 && meta.OriginOf(timeline).HasBranchPoint() {
 		if t, err := r.listIfNoBase(ctx, meta.NewTimelineObjects(timeline)); t != nil || err != nil {
@@ -150,8 +153,8 @@ func (r *reader) listTimeline(ctx context.Context, meta catalog.Metadata, timeli
 	return t, err
 }
 
-// listIfNoBase fills t with a single listing of the whole timeline. It returns nil if the timeline has a base backup,
-// because most of its chunks then need not be listed.
+// listIfNoBase fills t with a single listing of the whole timeline. It returns nil if the timeline
+// has a base backup, because most of its chunks then need not be listed.
 func (r *reader) listIfNoBase(ctx context.Context, t *catalog.TimelineObjects) (*catalog.TimelineObjects, error) {
 	if _, based := r.hasBase.Load(t.Name); based {
 		return nil, nil
@@ -172,11 +175,12 @@ func (r *reader) listIfNoBase(ctx context.Context, t *catalog.TimelineObjects) (
 	return t, err
 }
 
-// timelineLister returns the objects of a timeline: at least those that reader.listTimeline returns with a from of 0.
+// timelineLister returns the objects of a timeline: at least those that reader.listTimeline returns
+// with a from of 0.
 type timelineLister func(meta catalog.Metadata, timeline string, latestBase uint64) (*catalog.TimelineObjects, error)
 
-// listWithAncestors adds a timeline's objects to found, and those of the ancestors that are needed to restore its newest
-// data.
+// listWithAncestors adds a timeline's objects to found, and those of the ancestors that are needed
+// to restore its newest data.
 func (r *reader) listWithAncestors(ctx context.Context, meta catalog.Metadata, timeline string, get timelineLister, found map[string]*catalog.TimelineObjects) (_ catalog.Metadata, err error) {
 	passed := map[string]bool{}
 	for latestBase := uint64(catalog.AnyIndex); !passed[timeline]; {
@@ -195,7 +199,8 @@ func (r *reader) listWithAncestors(ctx context.Context, meta catalog.Metadata, t
 	return meta, nil
 }
 
-// catalogFor returns a catalog that has just the objects needed to restore the newest data of one timeline.
+// catalogFor returns a catalog that has just the objects needed to restore the newest data of one
+// timeline.
 func (r *reader) catalogFor(ctx context.Context, meta catalog.Metadata, timeline string) (*catalog.Catalog, error) {
 	found := map[string]*catalog.TimelineObjects{}
 	meta, err := r.listWithAncestors(ctx, meta, timeline, func(meta catalog.Metadata, name string, latestBase uint64) (*catalog.TimelineObjects, error) {

@@ -11,14 +11,16 @@ import (
 	"github.com/replkv/replkv/store"
 )
 
-// restoreRecord is the JSON record that a restore leaves in the member's data directory, to say where the data came from.
+// restoreRecord is the JSON record that a restore leaves in the member's data directory, to say
+// where the data came from.
 type restoreRecord struct {
 	catalog.Origin
 	// BootstrapConfig is the encoded first raft configuration of the restored cluster.
 	BootstrapConfig []byte `json:"founding,omitempty"`
 }
 
-// loadRestoreRecord returns the record of the restore that created the member's data directory, or zero if there was none.
+// loadRestoreRecord returns the record of the restore that created the member's data directory, or
+// zero if there was none.
 func (u *Uploader) loadRestoreRecord() (r restoreRecord) {
 	if recorded := u.cfg.Dir.Origin(); recorded != nil && json.Unmarshal(recorded, &r) != nil {
 		u.warnDamagedRecord.Do(func() {
@@ -29,26 +31,27 @@ func (u *Uploader) loadRestoreRecord() (r restoreRecord) {
 	return r
 }
 
-// Revived reports whether an automatic restore on this member has founded this state, and no person has chosen its timeline.
-// The state is then the last one of the same service, and not a backup of any age.
+// Revived reports whether an automatic restore on this member has founded this state, and no person
+// has chosen its timeline. The state is then the last one of the same service, and not a backup of
+// any age.
 func (u *Uploader) Revived(founded store.State) bool {
 	o := u.loadRestoreRecord().Origin
 	return o.AutoRestored && o.FollowedTimeline == "" && u.cfg.Archive.Timeline == "" && founded.Revision == o.Revision+command.FoundingGap
 }
 
-// logWithBootstrapEntry is a restored member's raft log plus one synthetic entry, which holds the restored cluster's first
-// configuration. That entry directly follows the last restored entry. It never went through raft, but a replay of the
-// archive needs it.
+// logWithBootstrapEntry is a restored member's raft log plus one synthetic entry, which holds the
+// restored cluster's first configuration. That entry directly follows the last restored entry. It
+// never went through raft, but a replay of the archive needs it.
 //
-// Only restored members have that entry. If another member leads before it is uploaded, the archive gets a gap and a new
-// base backup.
+// Only restored members have that entry. If another member leads before it is uploaded, the archive
+// gets a gap and a new base backup.
 type logWithBootstrapEntry struct {
 	logReader
 	restoreRecord
 }
 
-// logForChunks returns the log from which the chunks of a timeline with the origin o are read. If this member was itself
-// restored from o, that log includes the synthetic bootstrap entry.
+// logForChunks returns the log from which the chunks of a timeline with the origin o are read. If
+// this member was itself restored from o, that log includes the synthetic bootstrap entry.
 func (r restoreRecord) logForChunks(o catalog.Origin, log logReader) logReader {
 	if !o.HasBranchPoint() || r.Timeline != o.Timeline || r.BranchPoint != o.BranchPoint {
 		return log

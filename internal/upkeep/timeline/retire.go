@@ -8,8 +8,8 @@ import (
 	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
-// Retire marks timelines as given up, so that restores ignore them. It changes nothing if one is unknown, or if nothing
-// would be left to restore.
+// Retire marks timelines as given up, so that restores ignore them. It changes nothing if one is
+// unknown, or if nothing would be left to restore.
 func Retire(ctx context.Context, in archive.Bucket, names []string) (r catalog.Retirement, err error) {
 	b := &bucket{inner: in}
 	c, err := readCatalog(ctx, b, wholeArchive)

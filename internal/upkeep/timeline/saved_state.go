@@ -8,17 +8,18 @@ import (
 	"github.com/replkv/replkv/internal/base/wait"
 )
 
-// savedState is what a member stores in its data directory about its archive, so that it survives a restart.
+// savedState is what a member stores in its data directory about its archive, so that it survives a
+// restart.
 type savedState struct {
 	Timeline string `json:"timeline,omitempty"`
-	// BehindSince is the time from which the archive lacks changes. It is zero unless the lag has exceeded MaxLoss, or the
-	// member's role has changed while changes were missing.
+	// BehindSince is the time from which the archive lacks changes. It is zero unless the lag has
+	// exceeded MaxLoss, or the member's role has changed while changes were missing.
 	BehindSince time.Time `json:"behind,omitzero"`
 	// Unreliable and AwaitsFirstBase are copies of the fields in archiveHealth.
 	Unreliable      bool `json:"exposed,omitzero"`
 	AwaitsFirstBase bool `json:"unbased,omitzero"`
-	// SuspectUpTo is the log index up to which base backups may contain a wrong value. It is reset to zero once a restore
-	// would begin with a newer backup.
+	// SuspectUpTo is the log index up to which base backups may contain a wrong value. It is reset
+	// to zero once a restore would begin with a newer backup.
 	SuspectUpTo uint64 `json:"doubt,omitzero"`
 }
 
@@ -29,8 +30,8 @@ type Dir interface {
 	// ArchiveMemo and SetArchiveMemo load and store the encoded savedState.
 	ArchiveMemo() []byte
 	SetArchiveMemo([]byte) error
-	// HasDiffered reports whether the member's state was found to differ from that of other members since the last call of
-	// ForgetDifference.
+	// HasDiffered reports whether the member's state was found to differ from that of other members
+	// since the last call of ForgetDifference.
 	HasDiffered() bool
 	ForgetDifference() error
 }
@@ -41,8 +42,8 @@ func (u *Uploader) savedTimeline() string {
 	return u.saved.Timeline
 }
 
-// saveStateLoop writes u.saved to the data directory whenever it has changed, until ctx is done. The argument saved is the
-// version that is on disk.
+// saveStateLoop writes u.saved to the data directory whenever it has changed, until ctx is done.
+// The argument saved is the version that is on disk.
 func (u *Uploader) saveStateLoop(ctx context.Context, saved savedState) {
 	for pause := time.Second; wait.Pause(ctx, nil, pause) == nil; {
 		differed := u.noteDivergence()

@@ -16,26 +16,28 @@ import (
 )
 
 const (
-	// defaultFlushTimeout is how long Shutdown waits for the last writes to be archived if its context has no deadline.
+	// defaultFlushTimeout is how long Shutdown waits for the last writes to be archived if its
+	// context has no deadline.
 	defaultFlushTimeout = 10 * time.Second
-	// cleanupTimeout is how long a stopping leader waits for pruning or a base backup that would make the next restore
-	// faster.
+	// cleanupTimeout is how long a stopping leader waits for pruning or a base backup that would
+	// make the next restore faster.
 	cleanupTimeout = 2 * time.Second
-	// finalListingTimeout is how long a stopping member waits for a fresh bucket listing, if an earlier listing has already
-	// returned all of its writes.
+	// finalListingTimeout is how long a stopping member waits for a fresh bucket listing, if an
+	// earlier listing has already returned all of its writes.
 	finalListingTimeout = 2 * time.Second
 	// closeReserve is the time before Shutdown's deadline that is reserved for closing the member.
 	closeReserve = 250 * time.Millisecond
 	// ownElectionTimeout is how long a stopping sole voter waits until it leads.
 	ownElectionTimeout = time.Second
-	// closeAttempts is how many uploads may fail before Close takes the bucket to refuse. With the backoff of await,
-	// they outlast a failure of half a second.
+	// closeAttempts is how many uploads may fail before Close takes the bucket to refuse. With the
+	// backoff of await, they outlast a failure of half a second.
 	closeAttempts = 6
 )
 
-// Farewell is the final flush to the archive during a member's Shutdown or Close. It succeeds if a bucket listing has returned
-// everything that the member has applied. It also succeeds if a leader remains that is not stopping, because that leader's
-// own Shutdown will do the same flush. A nil Farewell does nothing.
+// Farewell is the final flush to the archive during a member's Shutdown or Close. It succeeds if a
+// bucket listing has returned everything that the member has applied. It also succeeds if a leader
+// remains that is not stopping, because that leader's own Shutdown will do the same flush. A nil
+// Farewell does nothing.
 type Farewell struct {
 	u                  *Uploader
 	began              time.Time
@@ -47,8 +49,9 @@ type Farewell struct {
 	handedOver atomic.Bool
 }
 
-// Stop begins the final flush of a Shutdown. A leader uploads its writes while it still leads. Stop returns early enough to
-// leave the duration reserve for the rest of Shutdown, or half of the time until the deadline if that is less.
+// Stop begins the final flush of a Shutdown. A leader uploads its writes while it still leads. Stop
+// returns early enough to leave the duration reserve for the rest of Shutdown, or half of the time
+// until the deadline if that is less.
 func (u *Uploader) Stop(ctx context.Context, reserve time.Duration) *Farewell {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout(ctx, reserve, defaultFlushTimeout))
 	defer cancel()
@@ -57,8 +60,9 @@ func (u *Uploader) Stop(ctx context.Context, reserve time.Duration) *Farewell {
 	return f
 }
 
-// Complete is the whole final flush of a sole voter's Close. The member must not acknowledge writes any more. Complete
-// gives up when ctx is done, or the bucket refuses. It returns an error if the archive may lack writes.
+// Complete is the whole final flush of a sole voter's Close. The member must not acknowledge writes
+// any more. Complete gives up when ctx is done, or the bucket refuses. It returns an error if the
+// archive may lack writes.
 func (u *Uploader) Complete(ctx context.Context) error {
 	f := &Farewell{u: u, began: time.Now()}
 	before := u.failureCount()
@@ -74,7 +78,8 @@ func (u *Uploader) failureCount() int {
 	return u.failures
 }
 
-// flush waits until the archive has the member's present state, givesUp returns true, or ctx is done. It returns that state.
+// flush waits until the archive has the member's present state, givesUp returns true, or ctx is
+// done. It returns that state.
 func (f *Farewell) flush(ctx context.Context, givesUp func() bool) chunkBoundary {
 	u := f.u
 	u.awaitOwnElection(ctx)
@@ -95,8 +100,9 @@ func (f *Farewell) flush(ctx context.Context, givesUp func() bool) chunkBoundary
 	return own
 }
 
-// awaitOwnElection lets a sole voter that has just started become the leader. Only then has it applied its whole log. If
-// it stopped during that election, it might store an owner record without data, which keeps the next member from starting.
+// awaitOwnElection lets a sole voter that has just started become the leader. Only then has it
+// applied its whole log. If it stopped during that election, it might store an owner record without
+// data, which keeps the next member from starting.
 func (u *Uploader) awaitOwnElection(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, min(ownElectionTimeout, stepTimeout(ctx, ownElectionTimeout, ownElectionTimeout)))
 	defer cancel()
@@ -104,15 +110,16 @@ func (u *Uploader) awaitOwnElection(ctx context.Context) {
 	}
 }
 
-// Stopped is used instead of Stop if the member has already stopped, for example after a failure. The result uploads
-// nothing, and judges by the listings made before.
+// Stopped is used instead of Stop if the member has already stopped, for example after a failure.
+// The result uploads nothing, and judges by the listings made before.
 func (u *Uploader) Stopped() *Farewell {
 	u.noteDivergence()
 	return &Farewell{u: u, alreadyStopped: true}
 }
 
-// stepTimeout returns how long one step of Shutdown may take if it must leave reserve for the later steps. It is at least
-// half of the remaining time. If ctx has no deadline, the result is unlimited, the caller's default.
+// stepTimeout returns how long one step of Shutdown may take if it must leave reserve for the later
+// steps. It is at least half of the remaining time. If ctx has no deadline, the result is
+// unlimited, the caller's default.
 func stepTimeout(ctx context.Context, reserve, unlimited time.Duration) time.Duration {
 	if end, ok := ctx.Deadline(); ok {
 		return max(time.Until(end)-reserve, time.Until(end)/2)
@@ -120,8 +127,8 @@ func stepTimeout(ctx context.Context, reserve, unlimited time.Duration) time.Dur
 	return unlimited
 }
 
-// Finish is called after the leadership has been transferred. It uploads the member's last writes, unless succeeded reports
-// that another member leads, has those writes, and is not stopping.
+// Finish is called after the leadership has been transferred. It uploads the member's last writes,
+// unless succeeded reports that another member leads, has those writes, and is not stopping.
 func (f *Farewell) Finish(ctx context.Context, succeeded func(context.Context) bool) {
 	if f == nil {
 		return
@@ -162,8 +169,9 @@ func (f *Farewell) await(ctx context.Context, done func() bool) {
 	}
 }
 
-// isArchived reports whether a single bucket listing has returned all changes up to m, after a base backup that is not
-// suspect. A listing from before the shutdown counts only if the bucket fails or hangs.
+// isArchived reports whether a single bucket listing has returned all changes up to m, after a base
+// backup that is not suspect. A listing from before the shutdown counts only if the bucket fails or
+// hangs.
 func (f *Farewell) isArchived(m chunkBoundary) bool {
 	u := f.u
 	u.mu.Lock()
@@ -175,8 +183,8 @@ func (f *Farewell) isArchived(m chunkBoundary) bool {
 	return u.verified.hasChangesOf(m) && u.saved.SuspectUpTo == 0 && f.relisted
 }
 
-// Err returns an error if the archive may lack writes of this member, so that its data directory must be kept. The answer
-// is final once the member applies no more entries.
+// Err returns an error if the archive may lack writes of this member, so that its data directory
+// must be kept. The answer is final once the member applies no more entries.
 func (f *Farewell) Err() error {
 	if f == nil || f.handedOver.Load() {
 		return nil
@@ -190,7 +198,8 @@ func (f *Farewell) lacks(own chunkBoundary) error {
 	f.u.mu.Lock()
 	defer f.u.mu.Unlock()
 	why := cmp.Or(supersededBy(f.u.successor), f.u.lastFailure)
-	// After a crash, only a leader can tell whether the entries at the end of the log were committed and acknowledged.
+	// After a crash, only a leader can tell whether the entries at the end of the log were
+	// committed and acknowledged.
 	switch last := &f.u.lastEntryAtOpen; {
 	case !shown && (f.u.unreliable == catalog.ErrSuspectBase || f.u.saved.SuspectUpTo != 0):
 		return fmt.Errorf("in the archive, %w: %v", catalog.ErrSuspectBase, cmp.Or(why, errors.New("a new one has not finished")))

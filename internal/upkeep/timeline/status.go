@@ -20,8 +20,9 @@ type archiveHealth struct {
 	graceUntil    time.Time   // a follower does not report unreliable before this time
 	wasUnreliable bool        // unreliable was set before the restart, so no new grace period applies
 	seenRevision  kv.Revision // the newest revision that this member, as a follower, has found in the archive
-	// awaitsFirstBase is true if the cluster was restored without a branch point, so that none of its writes can be
-	// restored until its first base backup. polled is true once the member has tried to find that out.
+	// awaitsFirstBase is true if the cluster was restored without a branch point, so that none of
+	// its writes can be restored until its first base backup. polled is true once the member has
+	// tried to find that out.
 	awaitsFirstBase, polled bool
 	alarm                   catalog.Alarm
 	comparedTimeline        string         // the own timeline, once this leader has computed alarm from a listing with its data
@@ -30,7 +31,8 @@ type archiveHealth struct {
 	livenessAlarm           catalog.Alarm  // set if too many liveness markers cannot be deleted
 	publishedSuspectUpTo    uint64         // the highest savedState.SuspectUpTo that needs no further marker in the archive
 	successor               string         // the timeline of a restored cluster that has replaced this one; set only without a leader
-	// planTimelines has the objects of the timelines that a restore of the newest data reads, as of the latest full check.
+	// planTimelines has the objects of the timelines that a restore of the newest data reads, as of
+	// the latest full check.
 	planTimelines map[string]*catalog.TimelineObjects
 }
 
@@ -40,21 +42,22 @@ func initialHealth(m savedState, o catalog.Origin) archiveHealth {
 	v := archiveHealth{wasUnreliable: m.Unreliable, awaitsFirstBase: m.AwaitsFirstBase || (fresh && o.Timeline != "" && !o.HasBranchPoint()), polled: !fresh || o.Timeline != ""}
 	v.restoredFrom = o
 	if m.Unreliable || (fresh && !o.HasBranchPoint()) {
-		// A member that was just restored up to a branch point has read all the objects that lead there, so it assumes no
-		// problem.
+		// A member that was just restored up to a branch point has read all the objects that lead
+		// there, so it assumes no problem.
 		v.unreliable = catalog.ErrUnchecked
 	}
 	return v
 }
 
-// Report contains what a member's health check needs to know about the archive, in addition to archive.Status.
+// Report contains what a member's health check needs to know about the archive, in addition to
+// archive.Status.
 type Report struct {
 	Alarm catalog.Alarm
-	// Exposed says why a restore might not return this cluster's current data. Unlike an Alarm, the cluster resolves it
-	// without an operator.
+	// Exposed says why a restore might not return this cluster's current data. Unlike an Alarm, the
+	// cluster resolves it without an operator.
 	Exposed error
-	// Withholds is true if the member must not report itself as ready yet, because its cluster was restored and may have no
-	// base backup that new writes could follow.
+	// Withholds is true if the member must not report itself as ready yet, because its cluster was
+	// restored and may have no base backup that new writes could follow.
 	Withholds bool
 	// Superseded is set if a cluster that was restored from the archive has replaced this one.
 	Superseded error
@@ -67,7 +70,8 @@ func (u *Uploader) Report() Report {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	r := Report{Alarm: u.worstAlarm(), Exposed: u.unreliable, Superseded: supersededBy(u.successor),
-		// Until it has polled the archive, a newly joined member knows only that its data was restored at some time.
+		// Until it has polled the archive, a newly joined member knows only that its data was
+		// restored at some time.
 		Withholds: u.awaitsFirstBase || (!u.polled && st.Format() < command.Format4 && st.Revision > command.FoundingGap)}
 	if time.Now().Before(u.graceUntil) && !u.status.Uploading {
 		r.Exposed = nil
@@ -83,7 +87,8 @@ func (u *Uploader) Report() Report {
 		// A new leader cannot know how old the writes are that its predecessor has not archived.
 		r.Exposed = catalog.ErrNewLeader
 	case leads && (u.comparedTimeline == "" || u.comparedTimeline != u.status.Timeline) && (u.errs[uploadTask] == nil || u.mayHaveForked()):
-		// After a recovery, the new timeline is a second branch, and a restore fails until the other one is retired.
+		// After a recovery, the new timeline is a second branch, and a restore fails until the
+		// other one is retired.
 		r.Exposed = errors.New("this leader has not looked for other branches in the archive yet")
 	case unproven && u.cfg.Archive.RestoreEmpty:
 		r.Exposed = errors.New("this member has not tried its keys on the archive yet")
@@ -91,8 +96,9 @@ func (u *Uploader) Report() Report {
 	return r
 }
 
-// mayHaveForked reports whether a person has restored the cluster, and this member has not looked for other branches since
-// its start. An outage of the bucket then has no grace period. u.mu must be held.
+// mayHaveForked reports whether a person has restored the cluster, and this member has not looked
+// for other branches since its start. An outage of the bucket then has no grace period. u.mu must
+// be held.
 func (u *Uploader) mayHaveForked() bool {
 	o := u.restoredFrom
 	if own := u.metadata.NewestRecord[u.saved.Timeline]; own != nil {
@@ -103,7 +109,8 @@ func (u *Uploader) mayHaveForked() bool {
 
 var errSuperseded = errors.New("a cluster that was restored from the archive has taken the place of this one")
 
-// supersededBy returns the error for a cluster that the restored cluster with this timeline has replaced, or nil for "".
+// supersededBy returns the error for a cluster that the restored cluster with this timeline has
+// replaced, or nil for "".
 func supersededBy(timeline string) error {
 	if timeline == "" {
 		return nil
@@ -137,16 +144,16 @@ func (u *Uploader) Status() archive.Status {
 	return s
 }
 
-// listedTimeline returns the objects of a timeline as of the latest full check. It returns nil if the restore plan does not
-// read that timeline.
+// listedTimeline returns the objects of a timeline as of the latest full check. It returns nil if
+// the restore plan does not read that timeline.
 func (u *Uploader) listedTimeline(timeline string) *catalog.TimelineObjects {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.planTimelines[timeline]
 }
 
-// lag returns for how long the archive has lacked changes that this leader has applied, or 0 if the member is not the
-// leader. u.mu must be held.
+// lag returns for how long the archive has lacked changes that this leader has applied, or 0 if the
+// member is not the leader. u.mu must be held.
 func (u *Uploader) lag() time.Duration {
 	if !u.status.Uploading || u.archived.hasChangesOf(u.boundaries.newest()) {
 		return 0

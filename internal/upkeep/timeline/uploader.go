@@ -41,27 +41,33 @@ type Config struct {
 	Node    Node
 	Dir     Dir
 	Cluster func() [16]byte
-	// Initializing reports whether a new cluster has yet to upgrade its data format, or to commit its history ID.
+	// Initializing reports whether a new cluster has yet to upgrade its data format, or to commit
+	// its history ID.
 	Initializing func() bool
 	// SoleVoter reports whether this member is its cluster's only voter.
 	SoleVoter func() bool
-	// LivenessMarkers makes the member upload liveness markers while it leads or knows no leader. They keep empty members
-	// from restoring a second cluster.
+	// LivenessMarkers makes the member upload liveness markers while it leads or knows no leader.
+	// They keep empty members from restoring a second cluster.
 	LivenessMarkers bool
-	// DirectoryIDs returns the IDs of the members' data directories, this member's first. It returns nil until the cluster
-	// has recorded this member's ID, and those of a majority of the voters.
+	// DirectoryIDs returns the IDs of the members' data directories, this member's first. It
+	// returns nil until the cluster has recorded this member's ID, and those of a majority of the
+	// voters.
 	DirectoryIDs func() [][16]byte
 	// Backup calls fn with a backup of this member's state.
 	Backup func(ctx context.Context, fn func(store.StreamInfo, func(io.Writer) error) error) error
-	// Generation returns a number that changes whenever the member's state is replaced, for example by a snapshot.
+	// Generation returns a number that changes whenever the member's state is replaced, for example
+	// by a snapshot.
 	Generation func() uint64
-	// FreeSpace returns by how many bytes the member's files can grow before the disk is nearly full.
+	// FreeSpace returns by how many bytes the member's files can grow before the disk is nearly
+	// full.
 	FreeSpace func() int64
 	// Truncate asks for a raft snapshot, which deletes the part of the log that is not pinned.
 	Truncate func()
-	// FollowerPollBytes is after how many bytes of applied log a follower checks how much of the log has been archived.
+	// FollowerPollBytes is after how many bytes of applied log a follower checks how much of the
+	// log has been archived.
 	FollowerPollBytes int64
-	// SmallLimits is for tests. It lowers the size limits for chunks, base backups and the retained log.
+	// SmallLimits is for tests. It lowers the size limits for chunks, base backups and the retained
+	// log.
 	SmallLimits bool
 
 	Logger  *slog.Logger
@@ -72,12 +78,13 @@ type Config struct {
 type sizeLimits struct {
 	chunkBytes       int64 // the size of the chunks in which a backlog is uploaded
 	retainedLogBytes int64 // how much log a member keeps because the archive lacks it
-	// These decide when a base backup is due. See the fields of the same names in catalog.BasePolicy.
+	// These decide when a base backup is due. See the fields of the same names in
+	// catalog.BasePolicy.
 	minChunkCost, minReplayCost int64
 }
 
-// Uploader keeps a cluster's archive up to date while its member leads, knows no leader, or shuts down. On a follower, it
-// retains the part of the raft log that the archive lacks.
+// Uploader keeps a cluster's archive up to date while its member leads, knows no leader, or shuts
+// down. On a follower, it retains the part of the raft log that the archive lacks.
 type Uploader struct {
 	cfg             Config
 	bucket          *bucket
@@ -91,29 +98,30 @@ type Uploader struct {
 	decryption      decryptionCheck
 	lastEntryAtOpen raft.Log // only its index and its term are used
 	wake            chan struct{}
-	// stopping is set once the final flush has begun. flushesAlone is set if no other leader takes over, so that this member must
-	// upload its last writes itself.
+	// stopping is set once the final flush has begun. flushesAlone is set if no other leader takes
+	// over, so that this member must upload its last writes itself.
 	stopping, flushesAlone atomic.Bool
 	cleaningUp             atomic.Bool // pruning or a base backup is running that makes the next restore faster
 	warnDamagedRecord      sync.Once
 
 	mu     sync.Mutex // protects the fields below
 	status archive.Status
-	// archived is the newest state whose changes have all appeared in bucket listings. Its time is when the archive last
-	// had all of the member's changes.
+	// archived is the newest state whose changes have all appeared in bucket listings. Its time is
+	// when the archive last had all of the member's changes.
 	archived chunkBoundary
-	// inheritedRevision is the member's revision when it began to upload. The writes up to it were made under earlier
-	// leaders.
+	// inheritedRevision is the member's revision when it began to upload. The writes up to it were
+	// made under earlier leaders.
 	inheritedRevision kv.Revision
-	// verified is like archived, but one single listing has returned all the objects that restore it.
+	// verified is like archived, but one single listing has returned all the objects that restore
+	// it.
 	verified      chunkBoundary
 	verifiedIndex uint64 // the last archived log index in that listing
 	verifyCount   int    // how often verified has been updated
 	errs          map[backgroundTask]error
 	lastFailure   error // the error of a chunk or base backup upload that has not succeeded since
 	failures      int   // how often such an upload has failed
-	// baseListedAt is when the writer last continued from a base backup that had no chunks after it, so that a backlog
-	// followed.
+	// baseListedAt is when the writer last continued from a base backup that had no chunks after
+	// it, so that a backlog followed.
 	baseListedAt time.Time
 	archiveHealth
 	saved    savedState
@@ -121,7 +129,8 @@ type Uploader struct {
 	listedAt time.Time        // when that listing began
 }
 
-// backgroundTask identifies a kind of background work. Its value is the message that is logged if the work fails.
+// backgroundTask identifies a kind of background work. Its value is the message that is logged if
+// the work fails.
 type backgroundTask string
 
 const (
@@ -156,12 +165,12 @@ func New(cfg Config) *Uploader {
 	return u
 }
 
-// LeaseChanged must be called when a log entry changes a lease. Such an entry must be archived, although it does not raise
-// the revision.
+// LeaseChanged must be called when a log entry changes a lease. Such an entry must be archived,
+// although it does not raise the revision.
 func (u *Uploader) LeaseChanged() { u.boundaries.leaseChanges.Add(1) }
 
-// Applied must be called whenever log entries have been applied, with the resulting state. bytes is the size of all entries
-// applied since Open.
+// Applied must be called whenever log entries have been applied, with the resulting state. bytes is
+// the size of all entries applied since Open.
 func (u *Uploader) Applied(st store.State, bytes int64) {
 	if u.boundaries.add(st, bytes, u.cfg.Generation()) {
 		u.wakeUp()
@@ -215,15 +224,16 @@ func (u *Uploader) Run(ctx context.Context) {
 	}
 }
 
-// uploadWithoutLeader archives committed entries on a member that is not the leader. It returns once this member leads, or
-// follows a leader that will archive them.
+// uploadWithoutLeader archives committed entries on a member that is not the leader. It returns
+// once this member leads, or follows a leader that will archive them.
 func (u *Uploader) uploadWithoutLeader(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	wg.Go(func() {
-		// Cancel only when there is a leader, so that failed elections do not interrupt a base backup.
+		// Cancel only when there is a leader, so that failed elections do not interrupt a base
+		// backup.
 		defer cancel()
 		for ctx.Err() == nil {
 			changed := u.cfg.Node.Leadership()
@@ -236,11 +246,12 @@ func (u *Uploader) uploadWithoutLeader(ctx context.Context) {
 	u.write(ctx, 0)
 }
 
-// identityHashes returns the hashes by which an owner record identifies this cluster: those of the directory IDs and of the
-// history ID. It is empty until this member knows one of those IDs.
+// identityHashes returns the hashes by which an owner record identifies this cluster: those of the
+// directory IDs and of the history ID. It is empty until this member knows one of those IDs.
 //
-// Below format 4, each join needs a new owner record, because v0.2.0 looks only for directories. Below format 3 there is no
-// history ID, so a cluster whose members are all replaced during an outage begins an unrelated timeline.
+// Below format 4, each join needs a new owner record, because v0.2.0 looks only for directories.
+// Below format 3 there is no history ID, so a cluster whose members are all replaced during an
+// outage begins an unrelated timeline.
 func (u *Uploader) identityHashes() (out []string) {
 	for _, id := range u.cfg.DirectoryIDs() {
 		out = append(out, catalog.IdentityHash(id))
@@ -251,7 +262,8 @@ func (u *Uploader) identityHashes() (out []string) {
 	return out
 }
 
-// readMetadata is like reader.readMetadata, but accepts a bucket that has not been created yet, and caches the result.
+// readMetadata is like reader.readMetadata, but accepts a bucket that has not been created yet, and
+// caches the result.
 func (u *Uploader) readMetadata(ctx context.Context) (catalog.Metadata, error) {
 	began := time.Now()
 	meta, err := u.reader.readMetadata(ctx)
@@ -270,8 +282,8 @@ func (u *Uploader) cachedMetadata() (meta catalog.Metadata, listedAt time.Time) 
 	return u.metadata, u.listedAt
 }
 
-// report records the outcome of a task, unless the task failed because ctx was canceled. It returns true if the task has
-// succeeded.
+// report records the outcome of a task, unless the task failed because ctx was canceled. It returns
+// true if the task has succeeded.
 func (u *Uploader) report(ctx context.Context, t backgroundTask, err error) bool {
 	if err == nil || ctx.Err() == nil {
 		u.cfg.Failing.Report(string(t), err)

@@ -18,11 +18,12 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// writer uploads to the archive during one term as the leader, or while a member has no leader. Only one goroutine changes
-// its fields. Base backups and pruning run in other goroutines, so that they do not delay the chunks.
+// writer uploads to the archive during one term as the leader, or while a member has no leader.
+// Only one goroutine changes its fields. Base backups and pruning run in other goroutines, so that
+// they do not delay the chunks.
 //
-// A writer that is not the leader only adds committed entries to a timeline that a leader has acquired. It never acquires or
-// splits a timeline, and never prunes.
+// A writer that is not the leader only adds committed entries to a timeline that a leader has
+// acquired. It never acquires or splits a timeline, and never prunes.
 type writer struct {
 	*Uploader
 	term         uint64 // 0 unless the member leads
@@ -36,24 +37,25 @@ type writer struct {
 	record         *catalog.OwnerRecord // the timeline's owner record; nil until the archive has been read
 	recordStoredAt time.Time
 	log            logReader // the source of the chunks' entries
-	// plan restores the newest data that bucket listings have returned. It is nil if archiving can continue only with a new
-	// base backup.
+	// plan restores the newest data that bucket listings have returned. It is nil if archiving can
+	// continue only with a new base backup.
 	plan     *catalog.Plan
 	unlisted []unlistedChunk // uploaded after the end of plan
-	// lastUploaded is the object after which the next chunk begins. It is not valid if plan is nil. uploadedState is the
-	// state at its end, or zero if this writer does not know it.
+	// lastUploaded is the object after which the next chunk begins. It is not valid if plan is nil.
+	// uploadedState is the state at its end, or zero if this writer does not know it.
 	lastUploaded   *catalog.Object
 	uploadedState  chunkBoundary
 	checkedObjects map[string]bool // the names of objects that were compared with this member's log, and do not contradict it
-	// objectLost is set when a listing lacks an uploaded object, and cleared when the writer has read the archive again.
+	// objectLost is set when a listing lacks an uploaded object, and cleared when the writer has
+	// read the archive again.
 	objectLost bool
 
 	lastUploadedCopy atomic.Pointer[catalog.Object] // a copy of lastUploaded after the latest step, for the goroutine of the base backup
 	pendingBaseIndex atomic.Uint64                  // the running base backup's log index, which the chunks must reach even if no key has changed
 	stepDone         chan struct{}                  // receives a value after each step
 
-	// baseResult receives the running base backup when it is complete, or nil if it fails. The channel is nil if no backup
-	// is running.
+	// baseResult receives the running base backup when it is complete, or nil if it fails. The
+	// channel is nil if no backup is running.
 	baseResult    chan *catalog.Object
 	cancelBase    func()
 	pruneDone     chan struct{}
@@ -63,7 +65,8 @@ type writer struct {
 
 func (w *writer) leads() bool { return w.term != 0 }
 
-// write runs a writer until ctx is done, or the raft term has ended. term is 0 for a member that does not lead.
+// write runs a writer until ctx is done, or the raft term has ended. term is 0 for a member that
+// does not lead.
 func (u *Uploader) write(ctx context.Context, term uint64) {
 	w := &writer{Uploader: u, term: term, began: time.Now(), generation: u.cfg.Generation(), liveness: livenessWriter{bucket: &bucket{inner: u.bucket.inner}},
 		stepDone: make(chan struct{}, 1), wakeDetector: make(chan struct{}, 1)}
@@ -95,7 +98,8 @@ func (u *Uploader) write(ctx context.Context, term uint64) {
 		wait.Wake(w.stepDone)
 		pause := u.uploadInterval - time.Since(began)
 		if err == nil && w.leads() && len(w.unlisted) > 0 && u.lacksInheritedWrites() {
-			// A new leader is unhealthy until a listing returns its predecessor's writes, so check again soon.
+			// A new leader is unhealthy until a listing returns its predecessor's writes, so check
+			// again soon.
 			pause = min(pause, max(time.Since(w.began), 100*time.Millisecond))
 		}
 		if !u.report(ctx, uploadTask, err) || !more {
@@ -104,14 +108,16 @@ func (u *Uploader) write(ctx context.Context, term uint64) {
 	}
 }
 
-// lacksInheritedWrites reports whether listings have yet to return writes that were made under earlier leaders.
+// lacksInheritedWrites reports whether listings have yet to return writes that were made under
+// earlier leaders.
 func (u *Uploader) lacksInheritedWrites() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.archived.state.Revision < u.inheritedRevision
 }
 
-// end waits for the background jobs, and clears the status and errors that apply only while the member uploads.
+// end waits for the background jobs, and clears the status and errors that apply only while the
+// member uploads.
 func (w *writer) end() {
 	w.jobs.Wait()
 	w.retainer.setExtraBytes(0)
@@ -134,8 +140,8 @@ func (w *writer) end() {
 	}
 }
 
-// step uploads at most one chunk, verifies earlier uploads, and starts the background jobs that are due. more is true if
-// the next step should follow without a pause.
+// step uploads at most one chunk, verifies earlier uploads, and starts the background jobs that are
+// due. more is true if the next step should follow without a pause.
 func (w *writer) step(ctx context.Context) (more bool, err error) {
 	if err := w.cfg.State.Refusal(); err != nil {
 		return false, err
@@ -146,7 +152,8 @@ func (w *writer) step(ctx context.Context) (more bool, err error) {
 		w.reset()
 	}
 	if g := w.cfg.Generation(); g != w.generation && w.leads() {
-		// A leader's state is replaced only to repair it, so the base backups taken from it may be wrong.
+		// A leader's state is replaced only to repair it, so the base backups taken from it may be
+		// wrong.
 		w.generation = g
 		w.markSuspect(w.cfg.State.State().Index)
 	}
@@ -175,8 +182,8 @@ func (w *writer) step(ctx context.Context) (more bool, err error) {
 	return more, cmp.Or(err, w.startDueJobs(ctx, err == nil))
 }
 
-// startDueJobs starts a base backup and pruning on the leader, if they are due. works is false if the current step has
-// failed.
+// startDueJobs starts a base backup and pruning on the leader, if they are due. works is false if
+// the current step has failed.
 func (w *writer) startDueJobs(ctx context.Context, works bool) error {
 	meta, _ := w.cachedMetadata()
 	st := w.cfg.State.State()
@@ -222,7 +229,8 @@ func (w *writer) collectJobResults() {
 	}
 }
 
-// switchToBase makes the writer's restore plan begin with a new base backup, which a listing has returned.
+// switchToBase makes the writer's restore plan begin with a new base backup, which a listing has
+// returned.
 func (w *writer) switchToBase(o *catalog.Object) {
 	p := &catalog.Plan{Timeline: &catalog.TimelineObjects{Name: o.Timeline}, Base: o, Index: o.Index}
 	if old := w.plan; old == nil {
@@ -234,7 +242,8 @@ func (w *writer) switchToBase(o *catalog.Object) {
 			p.Extend(c)
 		}
 		if old.Parent != nil {
-			// The plan no longer needs the ancestor timelines, so pruning can mark them as historical.
+			// The plan no longer needs the ancestor timelines, so pruning can mark them as
+			// historical.
 			w.pruneAt = time.Time{}
 		}
 	}
@@ -242,7 +251,8 @@ func (w *writer) switchToBase(o *catalog.Object) {
 	w.setPlan(p)
 }
 
-// setPlan replaces the writer's restore plan, and updates the status and the health from it. p may be nil.
+// setPlan replaces the writer's restore plan, and updates the status and the health from it. p may
+// be nil.
 func (w *writer) setPlan(p *catalog.Plan) {
 	w.plan = p
 	w.updateHealth(w.record, p)
@@ -256,8 +266,8 @@ func (w *writer) setPlan(p *catalog.Plan) {
 	w.publishProgress(chunkBoundary{})
 }
 
-// publishProgress reports the end of the restore plan as archived, and releases the log before it. m is the state at that
-// end, or zero if it is unknown.
+// publishProgress reports the end of the restore plan as archived, and releases the log before it.
+// m is the state at that end, or zero if it is unknown.
 func (w *writer) publishProgress(m chunkBoundary) {
 	end := w.plan.LastObject()
 	w.retainer.retainFrom(min(end.Index, w.lastUploaded.Index))
@@ -269,8 +279,8 @@ func (w *writer) publishProgress(m chunkBoundary) {
 	})
 }
 
-// confirmLeadership returns an error unless, at some time after the call began, this member was the leader and had applied
-// all committed entries.
+// confirmLeadership returns an error unless, at some time after the call began, this member was the
+// leader and had applied all committed entries.
 func (w *writer) confirmLeadership(ctx context.Context) error {
 	if err := w.cfg.Node.Barrier(ctx, ctx); err != nil {
 		return err
@@ -281,11 +291,13 @@ func (w *writer) confirmLeadership(ctx context.Context) error {
 	return nil
 }
 
-// checkNotSuperseded is called before an upload. It returns an error if a restored cluster has replaced this one, because
-// another object would then fork the archive. Only a leader with a quorum continues in that case, as a concurrent writer.
+// checkNotSuperseded is called before an upload. It returns an error if a restored cluster has
+// replaced this one, because another object would then fork the archive. Only a leader with a
+// quorum continues in that case, as a concurrent writer.
 //
-// A restoring member stores its owner record before its last check for liveness markers. This member uploads a marker
-// before it lists the owner records. So at least one of the two notices the other.
+// A restoring member stores its owner record before its last check for liveness markers. This
+// member uploads a marker before it lists the owner records. So at least one of the two notices the
+// other.
 func (w *writer) checkNotSuperseded(ctx context.Context) (err error) {
 	meta, listedAt := w.cachedMetadata()
 	if !w.leads() && w.cfg.LivenessMarkers && w.Report().Superseded == nil {
@@ -308,8 +320,8 @@ func (w *writer) checkNotSuperseded(ctx context.Context) (err error) {
 	}
 }
 
-// findSuccessor returns the timeline of a restored cluster that has replaced this one, or "". Unless the member leads, it
-// also records the result for the status.
+// findSuccessor returns the timeline of a restored cluster that has replaced this one, or "".
+// Unless the member leads, it also records the result for the status.
 func (w *writer) findSuccessor(meta catalog.Metadata) string {
 	own := &catalog.TimelineObjects{Name: w.record.Timeline, Origin: w.record.Origin}
 	if listed := w.listedTimeline(own.Name); w.plan != nil && w.plan.LastObject().Kind != catalog.VirtualBase {
@@ -326,8 +338,8 @@ func (w *writer) findSuccessor(meta catalog.Metadata) string {
 	return successor
 }
 
-// uploadChunk uploads the log entries after w.lastUploaded as one chunk, if they have changed a key or a lease. more is true if
-// further entries are waiting.
+// uploadChunk uploads the log entries after w.lastUploaded as one chunk, if they have changed a key
+// or a lease. more is true if further entries are waiting.
 func (w *writer) uploadChunk(ctx context.Context) (more bool, err error) {
 	newest, m := w.boundaries.newest(), w.boundaries.after(w.lastUploaded.Index)
 	more = m.state.Index < newest.state.Index

@@ -15,8 +15,8 @@ import (
 	"github.com/replkv/replkv/store/internal/oserr"
 )
 
-// RetryPause is the time before Pebble may retry background work. It does not grow, because it also holds
-// up work on other files, and writes stall without compactions.
+// RetryPause is the time before Pebble may retry background work. It does not grow, because it also
+// holds up work on other files, and writes stall without compactions.
 const RetryPause = time.Second
 
 // These name the work for Options.OnBackground.
@@ -25,8 +25,8 @@ const (
 	CompactionFail = "could not compact the files of the state"
 )
 
-// background paces and reports the background work of Pebble that fails. Pebble itself retries it without
-// a pause. It is also Pebble's scheduler, so that it can hold compactions back.
+// background paces and reports the background work of Pebble that fails. Pebble itself retries it
+// without a pause. It is also Pebble's scheduler, so that it can hold compactions back.
 type background struct {
 	*disk.Scheduler
 	report  func(what string, err error)
@@ -60,9 +60,9 @@ func (d heldDB) GetAllowedWithoutPermission() int {
 	return d.DBForCompaction.GetAllowedWithoutPermission()
 }
 
-// failed handles an error that Pebble has passed to BackgroundError, and must run on the same goroutine.
-// Only the collector of table statistics may sleep there. The other callers hold Pebble's mutex, which
-// readers need.
+// failed handles an error that Pebble has passed to BackgroundError, and must run on the same
+// goroutine. Only the collector of table statistics may sleep there. The other callers hold
+// Pebble's mutex, which readers need.
 func (b *background) failed(err error) {
 	if calledBy("collectTableStats") {
 		b.note(StatisticsFail, err)
@@ -85,8 +85,8 @@ func (b *background) failed(err error) {
 	})
 }
 
-// calledBy reports whether a method of pebble.DB is on the caller's stack. Pebble's errors do not say
-// which work has failed.
+// calledBy reports whether a method of pebble.DB is on the caller's stack. Pebble's errors do not
+// say which work has failed.
 func calledBy(method string) bool {
 	var callers [32]uintptr
 	for frames := runtime.CallersFrames(callers[:runtime.Callers(2, callers[:])]); ; {
@@ -97,7 +97,8 @@ func calledBy(method string) bool {
 	}
 }
 
-// compacted is called after each compaction. A success ends a failure only if it concerns the same tables.
+// compacted is called after each compaction. A success ends a failure only if it concerns the same
+// tables.
 func (b *background) compacted(c pebble.CompactionInfo) {
 	var inputs []pebble.TableNum
 	for _, level := range c.Input {

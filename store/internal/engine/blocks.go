@@ -7,11 +7,12 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// blockCache is Pebble's cache, of which only a part may be in use. Pebble also takes the memory of its memtables from it.
-// There are usually two, of which one is being flushed or kept for reuse, and at times three.
+// blockCache is Pebble's cache, of which only a part may be in use. Pebble also takes the memory of
+// its memtables from it. There are usually two, of which one is being flushed or kept for reuse,
+// and at times three.
 //
-// Pebble caches every block that an iterator reads. So a scan would leave each value in memory twice, and the collection of
-// garbage would fill the cache with history that no caller reads.
+// Pebble caches every block that an iterator reads. So a scan would leave each value in memory
+// twice, and the collection of garbage would fill the cache with history that no caller reads.
 type blockCache struct {
 	*pebble.Cache
 	least    int64 // for blocks
@@ -43,8 +44,9 @@ func newBlockCache(o *Options) *blockCache {
 	return c
 }
 
-// FitBlocks sizes the cache of blocks. The essential blocks get up to a quarter of Options.CacheBytes, even if the memtables
-// have taken the engine's share. FitBlocks returns how much the store's other caches must give up for that.
+// FitBlocks sizes the cache of blocks. The essential blocks get up to a quarter of
+// Options.CacheBytes, even if the memtables have taken the engine's share. FitBlocks returns how
+// much the store's other caches must give up for that.
 //
 // Without those blocks, each lookup would read the filters and indexes of the files again.
 func (e *Engine) FitBlocks(d BlockDemand) (borrowed int64) { return e.blocks.fit(d) }
@@ -58,15 +60,15 @@ func (c *blockCache) fit(d BlockDemand) (borrowed int64) {
 	return max(0, c.size-max(c.usual, c.quarter, c.memTables(2)))
 }
 
-// memTableFactor is about the most that the memtables take for each byte that has been written. They begin small, and double
-// when they are full.
+// memTableFactor is about the most that the memtables take for each byte that has been written.
+// They begin small, and double when they are full.
 const memTableFactor = 8
 
 // memTables returns the most that n memtables can take so far.
 func (c *blockCache) memTables(n int64) int64 { return min(memTableFactor*c.written, n*c.memTable) }
 
-// noteWritten makes room for the memtables of an engine that has committed so many bytes since it was opened. Blocks
-// would fill any room that the memtables do not need yet.
+// noteWritten makes room for the memtables of an engine that has committed so many bytes since it
+// was opened. Blocks would fill any room that the memtables do not need yet.
 func (c *blockCache) noteWritten(bytes int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -13,8 +13,8 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// Engine is an open Pebble database. Readers hold references to it, so that its owner can replace the
-// engine without waiting for them. Pebble panics if it is used after Close.
+// Engine is an open Pebble database. Readers hold references to it, so that its owner can replace
+// the engine without waiting for them. Pebble panics if it is used after Close.
 type Engine struct {
 	// DB may be used only while the caller holds a reference. Batches must go through Commit.
 	DB      *pebble.DB
@@ -46,7 +46,8 @@ type Engine struct {
 	onBackground func(what string, err error) // see Options
 }
 
-// Flush makes everything that has been committed durable. It does not wait for an engine that has failed.
+// Flush makes everything that has been committed durable. It does not wait for an engine that has
+// failed.
 func (e *Engine) Flush() error { return e.FlushAfter(func() error { return nil }) }
 
 // FlushAfter is like Flush, but first calls write, which may commit more.
@@ -63,7 +64,8 @@ func (e *Engine) FlushAfter(write func() error) error {
 	return nil
 }
 
-// ReleaseSnapshot closes a snapshot. Unlike the snapshot's own Close, it does not block if the engine has failed.
+// ReleaseSnapshot closes a snapshot. Unlike the snapshot's own Close, it does not block if the
+// engine has failed.
 func (e *Engine) ReleaseSnapshot(snap *pebble.Snapshot) { e.scheduler.Release(snap) }
 
 // Stalled reports whether Pebble is blocking writes to let a compaction finish.

@@ -63,7 +63,8 @@ func (e *Engine) HasFailed() bool {
 	}
 }
 
-// Failure returns why the engine has failed. It may be called only after HasFailed has returned true.
+// Failure returns why the engine has failed. It may be called only after HasFailed has returned
+// true.
 func (e *Engine) Failure() error { return e.failed.err }
 
 // pebbleLog forwards Pebble's messages to the logger.

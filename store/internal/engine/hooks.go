@@ -6,7 +6,8 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// TestHooks gives the tests of package store access to an engine's internals. Other code must not use it.
+// TestHooks gives the tests of package store access to an engine's internals. Other code must not
+// use it.
 type TestHooks struct {
 	Depth          *atomic.Int32   // number of sublevels in level 0
 	Refs           *atomic.Int64   // number of references

@@ -18,9 +18,10 @@ import (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// manifestSums is a file system that remembers a checksum of what an engine has written to its manifest and its
-// options. Pebble writes both anew in Open, and does not read them until the next one. It could not tell
-// a damaged end of the manifest from a write in progress, and the options have no checksum.
+// manifestSums is a file system that remembers a checksum of what an engine has written to its
+// manifest and its options. Pebble writes both anew in Open, and does not read them until the next
+// one. It could not tell a damaged end of the manifest from a write in progress, and the options
+// have no checksum.
 type manifestSums struct {
 	vfs.FS
 	dir string

@@ -9,9 +9,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// meter is a file system that keeps track of the size of the files in an engine's directory. Pebble's
-// own total omits the blob files that existed before Open and those that only readers still need.
-// It also includes files for a while after they have been deleted.
+// meter is a file system that keeps track of the size of the files in an engine's directory.
+// Pebble's own total omits the blob files that existed before Open and those that only readers
+// still need. It also includes files for a while after they have been deleted.
 type meter struct {
 	vfs.FS
 	dir   string
@@ -21,7 +21,8 @@ type meter struct {
 	sizes map[string]int64 // by path; guarded by mu
 }
 
-// SetFileSize records the size of a file that the engine's owner keeps in its directory. It is 0 if there is no such file.
+// SetFileSize records the size of a file that the engine's owner keeps in its directory. It is 0 if
+// there is no such file.
 func (e *Engine) SetFileSize(path string, size int64) {
 	e.files.drop(path)
 	if size > 0 {

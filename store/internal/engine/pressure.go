@@ -12,13 +12,14 @@ import (
 // flush increases it by one, and compactions reduce it, so it shows how much has been written but
 // not merged yet.
 const (
-	// Up to EasyDepth, there is no pressure. Compactions start at a depth of 8. Even if they keep up
-	// with the load, the depth has risen further by the time they finish.
+	// Up to EasyDepth, there is no pressure. Compactions start at a depth of 8. Even if they keep
+	// up with the load, the depth has risen further by the time they finish.
 	EasyDepth = 16
 	// From FullDepth on, the pressure is 1.
 	FullDepth = 32
-	// At StopDepth, Pebble blocks writes until a compaction has finished, which may take seconds. It
-	// is far above FullDepth, because writes that are already in progress still increase the depth.
+	// At StopDepth, Pebble blocks writes until a compaction has finished, which may take seconds.
+	// It is far above FullDepth, because writes that are already in progress still increase the
+	// depth.
 	StopDepth = 60
 )
 
@@ -63,9 +64,10 @@ func (e *Engine) MeasureNow() error {
 // stairs is how many sublevels level 0 may have beyond the tables that overlap at any one key.
 const stairs = 8
 
-// flatten compacts tables in level 0 that form stairs: each overlaps only its neighbours, as happens if
-// keys arrive in roughly ascending order. Each step adds to the depth, but Pebble sees no reason to
-// compact them. The pressure would then stay for good. The caller must hold e.measuring.
+// flatten compacts tables in level 0 that form stairs: each overlaps only its neighbours, as
+// happens if keys arrive in roughly ascending order. Each step adds to the depth, but Pebble sees
+// no reason to compact them. The pressure would then stay for good. The caller must hold
+// e.measuring.
 func (e *Engine) flatten() error {
 	levels, err := e.DB.SSTables()
 	if err != nil {
@@ -97,7 +99,8 @@ func (e *Engine) flatten() error {
 	if len(tables) == 0 || heights[top] < deepest+stairs || tables[top].FileNum == e.flattened {
 		return nil
 	}
-	// A compaction of a single key takes all tables in level 0 that are connected to it, and few others.
+	// A compaction of a single key takes all tables in level 0 that are connected to it, and few
+	// others.
 	t := tables[top].TableInfo
 	e.flattened, t.Largest = t.FileNum, t.Smallest
 	e.scheduler.Move([]pebble.TableInfo{t}, func([]byte) bool { return true })

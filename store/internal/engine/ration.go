@@ -8,8 +8,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// This file keeps compactions from filling the disk. A compaction that fails loses nothing, but a flush or a write to
-// the log that fails stops the member.
+// This file keeps compactions from filling the disk. A compaction that fails loses nothing, but a
+// flush or a write to the log that fails stops the member.
 //
 // A compaction asks for space as it writes, because Pebble does not report its size in advance.
 

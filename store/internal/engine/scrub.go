@@ -12,7 +12,8 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// Scrub verifies the checksums in the tables, value files and manifest. It calls progress with byte counts, and ends if that returns an error.
+// Scrub verifies the checksums in the tables, value files and manifest. It calls progress with byte
+// counts, and ends if that returns an error.
 func (e *Engine) Scrub(fs disk.FS, progress func(done, total int64) error) error {
 	if err := e.manifestSums.verify(); err != nil {
 		return err
@@ -42,7 +43,8 @@ func (e *Engine) Scrub(fs disk.FS, progress func(done, total int64) error) error
 
 // scrubFile verifies a file, unless a compaction has replaced it.
 func (e *Engine) scrubFile(fs disk.FS, name string) error {
-	// While the iterator is open, Pebble deletes no live file. On Windows, it could not delete an open one.
+	// While the iterator is open, Pebble deletes no live file. On Windows, it could not delete an
+	// open one.
 	pin, err := e.DB.NewIter(nil)
 	if err != nil {
 		return err
@@ -66,8 +68,8 @@ func (e *Engine) scrubFile(fs disk.FS, name string) error {
 	return fmt.Errorf("%w: %s: %w", kv.ErrCorrupt, path, damage)
 }
 
-// checkMarker returns an error if dir has tables, but not the marker that names their manifest. Pebble would begin a new
-// database there, and delete the tables.
+// checkMarker returns an error if dir has tables, but not the marker that names their manifest.
+// Pebble would begin a new database there, and delete the tables.
 func checkMarker(fs disk.FS, dir string) error {
 	const marker = "marker.manifest."
 	names, _ := fs.List(dir) // a new database has no directory yet
@@ -78,8 +80,8 @@ func checkMarker(fs disk.FS, dir string) error {
 	return nil
 }
 
-// CheckComplete returns an error if a file in use is missing. When Pebble opens a database, it looks only for its tables,
-// and not for its value files. Call it before the first write.
+// CheckComplete returns an error if a file in use is missing. When Pebble opens a database, it
+// looks only for its tables, and not for its value files. Call it before the first write.
 func (e *Engine) CheckComplete(fs disk.FS) error {
 	pin, err := e.DB.NewIter(nil) // see scrubFile
 	if err != nil {
@@ -105,8 +107,8 @@ func (e *Engine) CheckComplete(fs disk.FS) error {
 	return nil
 }
 
-// liveFiles returns the names of the tables and value files in use, each with the size 0. A value file
-// is named after its ID, because the engine never rewrites one.
+// liveFiles returns the names of the tables and value files in use, each with the size 0. A value
+// file is named after its ID, because the engine never rewrites one.
 func (e *Engine) liveFiles() (map[string]int64, error) {
 	levels, err := e.DB.SSTables()
 	if err != nil {

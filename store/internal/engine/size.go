@@ -12,7 +12,8 @@ import (
 // Size returns how much disk space the engine's files take up.
 func (e *Engine) Size() int64 { return e.files.total.Load() }
 
-// LiveSize returns the size of the files that contain the current data, as of the latest measurement.
+// LiveSize returns the size of the files that contain the current data, as of the latest
+// measurement.
 func (e *Engine) LiveSize() int64 { return e.live.Load() }
 
 // deletionPatience is how long AwaitDeletions waits. A reader may need old files for much longer.

@@ -17,8 +17,8 @@ import (
 // Removing history deletes ranges of old rows. If these deletions shared a table with new rows,
 // that table would overlap with the entire history, and compactions would rewrite it.
 //
-// The values of changes are kept in separate blob files, which compactions neither read nor write. A run has its own
-// tables, for the same reasons, and they contain its values.
+// The values of changes are kept in separate blob files, which compactions neither read nor write.
+// A run has its own tables, for the same reasons, and they contain its values.
 func (e *Engine) spanPolicy(k []byte) (policy pebble.SpanPolicy, end []byte, err error) {
 	if len(k) == 0 || k[0] != row.SpaceChange {
 		policy.ValueStoragePolicy = pebble.ValueStorageLowReadLatency
@@ -55,13 +55,14 @@ func (e *Engine) ordered(k []byte) bool {
 	return k[0] == row.SpaceRun || ((k[0] == row.SpaceChange || k[0] == row.SpaceList) && bytes.Compare(k, row.NumberKey(k[0], e.Removing()+1)) >= 0)
 }
 
-// Removing returns the revision up to which history has been or is being removed. It is set before the
-// first removal commits. A reader that loads it after taking a snapshot therefore knows what may
-// be missing from the snapshot.
+// Removing returns the revision up to which history has been or is being removed. It is set before
+// the first removal commits. A reader that loads it after taking a snapshot therefore knows what
+// may be missing from the snapshot.
 func (e *Engine) Removing() uint64 { return e.removing.Load() }
 
 // SetRemoving sets what Removing returns. Older and newer changes get separate tables from then on.
 func (e *Engine) SetRemoving(rev uint64) { e.removing.Store(rev) }
 
-// SetLeases tells the engine how many leases the state has. A few are not worth a further table in each flush.
+// SetLeases tells the engine how many leases the state has. A few are not worth a further table in
+// each flush.
 func (e *Engine) SetLeases(n int) { e.manyLeases.Store(n > 4096) }

@@ -11,15 +11,15 @@ import (
 	"github.com/replkv/replkv/store/internal/oserr"
 )
 
-// inaccessible reports whether the operating system has refused to read a file whose data may be intact.
-// That is no damage, so it must not lead to a repair.
+// inaccessible reports whether the operating system has refused to read a file whose data may be
+// intact. That is no damage, so it must not lead to a repair.
 func inaccessible(err error) bool {
 	return (IsErrno(err) || errors.Is(err, iofs.ErrPermission)) && !errors.Is(err, iofs.ErrNotExist) && !oserr.DataLost(err)
 }
 
-// CheckReadable returns an error if a table or value file in dir cannot be opened. Pebble opens these files
-// only when it needs them, so the store would start, and then fail at some read or compaction. The error
-// is never kv.ErrCorrupt, because the data may well be intact.
+// CheckReadable returns an error if a table or value file in dir cannot be opened. Pebble opens
+// these files only when it needs them, so the store would start, and then fail at some read or
+// compaction. The error is never kv.ErrCorrupt, because the data may well be intact.
 func CheckReadable(fs disk.FS, dir string) error {
 	names, err := fs.List(dir)
 	if err != nil {

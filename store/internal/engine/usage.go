@@ -24,7 +24,8 @@ type Usage struct {
 	SmallTables int   // the small ones among them, which it would merge
 	Tables      []ChangeTable
 	Kept        []KeptTable // in the order of their revisions
-	// Unused are the bounds of rows that are in tables, although the layout has no use for them. Obsolete includes them.
+	// Unused are the bounds of rows that are in tables, although the layout has no use for them.
+	// Obsolete includes them.
 	Unused [][2][]byte
 }
 
@@ -41,8 +42,8 @@ type ChangeTable struct {
 	SmallFiles  int    // how many of the table and its value files are small
 }
 
-// smallFileBytes is the size below which a file costs more as a file than as bytes: Pebble keeps it open, and a
-// snapshot links it. No table that a compaction has filled is that small.
+// smallFileBytes is the size below which a file costs more as a file than as bytes: Pebble keeps it
+// open, and a snapshot links it. No table that a compaction has filled is that small.
 const smallFileBytes = 64 << 10
 
 // valueRef is a table's part of a value file.
@@ -52,8 +53,8 @@ type valueRef struct {
 	raw   int64 // the same before compression
 }
 
-// valueRefs returns what a table refers to. Pebble exports the files, but not the bytes. If a later version keeps
-// them elsewhere, valueRefs returns nothing, and value files seem to have no garbage.
+// valueRefs returns what a table refers to. Pebble exports the files, but not the bytes. If a later
+// version keeps them elsewhere, valueRefs returns nothing, and value files seem to have no garbage.
 func valueRefs(t *pebble.TableInfo) (refs []valueRef) {
 	list := reflect.ValueOf(t).Elem().FieldByName("blobReferences")
 	if list.Kind() != reflect.Slice || list.Type().Elem().Kind() != reflect.Struct {
@@ -126,7 +127,8 @@ func (e *Engine) Usage(edge uint64, layout *row.Layout) (Usage, error) {
 	return u, nil
 }
 
-// SizeBetween returns the size of the tables that overlap a range of rows, with the values that they refer to.
+// SizeBetween returns the size of the tables that overlap a range of rows, with the values that
+// they refer to.
 func (e *Engine) SizeBetween(lower, upper []byte) (size int64, err error) {
 	var levels [][]pebble.SSTableInfo
 	err = e.WhileWell(func() (err error) {
@@ -142,8 +144,9 @@ func (e *Engine) SizeBetween(lower, upper []byte) (size int64, err error) {
 	return size, err
 }
 
-// addRuns adds the tables of runs, and finds the tables that the layout has no use for. Usually their deletion is on its way. But
-// an interrupted move leaves a run behind, and the last level may keep what a snapshot needed.
+// addRuns adds the tables of runs, and finds the tables that the layout has no use for. Usually
+// their deletion is on its way. But an interrupted move leaves a run behind, and the last level may
+// keep what a snapshot needed.
 func (u *Usage) addRuns(levels [][]pebble.SSTableInfo, layout *row.Layout, pinned pebble.SeqNum) {
 	for _, tables := range levels {
 		for i := range tables {
@@ -202,13 +205,15 @@ func compactionUsage(levels [][]pebble.SSTableInfo, ordered func(first []byte) b
 			if t.Smallest.UserKey[0] < row.SpaceChange {
 				mutable[level] += int64(t.Size)
 			}
-			// Only a rewrite merges tables of changes that are needed, because no later row overlaps them.
+			// Only a rewrite merges tables of changes that are needed, because no later row
+			// overlaps them.
 			if above && t.Size < smallFileBytes && (t.Smallest.UserKey[0] < row.SpaceChange || t.TableStats.NumDeletions > 0) {
 				u.SmallTables++
 			}
 		}
 	}
-	// At worst, all levels repeat the rows of the largest one. The tables of level 0 can also repeat each other.
+	// At worst, all levels repeat the rows of the largest one. The tables of level 0 can also
+	// repeat each other.
 	for _, n := range mutable {
 		u.Obsolete += n
 	}
@@ -216,8 +221,9 @@ func compactionUsage(levels [][]pebble.SSTableInfo, ordered func(first []byte) b
 	return u
 }
 
-// addChanges adds the tables of changes. Tables gets those that end at or before the revision edge. It leaves out
-// those with rows from the sequence number pinned on, because a snapshot may need what these rows replace.
+// addChanges adds the tables of changes. Tables gets those that end at or before the revision edge.
+// It leaves out those with rows from the sequence number pinned on, because a snapshot may need
+// what these rows replace.
 func (u *Usage) addChanges(levels [][]pebble.SSTableInfo, edge uint64, pinned pebble.SeqNum, fileSize func(uint64) int64) {
 	var out []ChangeTable
 	type valueFile struct {
@@ -256,7 +262,8 @@ func (u *Usage) addChanges(levels [][]pebble.SSTableInfo, edge uint64, pinned pe
 			if size < smallFileBytes {
 				c.SmallFiles++
 			}
-			// The last level has deletions only if a snapshot needed the rows below them. Pebble may keep those for good.
+			// The last level has deletions only if a snapshot needed the rows below them. Pebble
+			// may keep those for good.
 			if level == len(levels)-1 && t.TableStats.NumDeletions > 0 {
 				c.Waste = size / 2
 			}

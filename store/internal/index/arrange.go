@@ -11,30 +11,33 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// This file decides which segments of the history are moved from revision order into sorted runs, and which runs are
-// merged. move.go and merge.go carry that out.
+// This file decides which segments of the history are moved from revision order into sorted runs,
+// and which runs are merged. move.go and merge.go carry that out.
 //
-// A range scan reads a separate block for each value that is still in revision order, whereas a run has neighbouring keys
-// in the same block. So the fewer runs hold the long-lived values, the cheaper a scan is.
+// A range scan reads a separate block for each value that is still in revision order, whereas a run
+// has neighbouring keys in the same block. So the fewer runs hold the long-lived values, the
+// cheaper a scan is.
 //
 // The runs on the two sides of a segment that stays in place are not merged.
 
 const (
-	// maxMovedChangeBytes is the average size of its changes from which a segment is not moved into a sorted run. Reading
-	// such a value costs more than seeking to it.
+	// maxMovedChangeBytes is the average size of its changes from which a segment is not moved into
+	// a sorted run. Reading such a value costs more than seeking to it.
 	maxMovedChangeBytes = 32 << 10
-	// minMergeGrowth is how many times larger than its largest input the output of a merge must be. That bounds the write
-	// amplification: a value is copied at most once for each such factor.
+	// minMergeGrowth is how many times larger than its largest input the output of a merge must be.
+	// That bounds the write amplification: a value is copied at most once for each such factor.
 	minMergeGrowth = 4
-	// maxRunBytes is the size limit of a merged run. It limits the time that garbage collection needs to measure or rewrite
-	// one run.
+	// maxRunBytes is the size limit of a merged run. It limits the time that garbage collection
+	// needs to measure or rewrite one run.
 	maxRunBytes = 8 << 30
-	// longevitySamples is how many changes of a segment Index.lasting samples to predict whether they will stay live.
+	// longevitySamples is how many changes of a segment Index.lasting samples to predict whether
+	// they will stay live.
 	longevitySamples = 64
 )
 
-// Arrange does one step of the background work that moves long-lived values into sorted runs, and merges those runs. It
-// returns false if there was nothing to do. If idle is true, no writers compete with it, and it uses most of a processor.
+// Arrange does one step of the background work that moves long-lived values into sorted runs, and
+// merges those runs. It returns false if there was nothing to do. If idle is true, no writers
+// compete with it, and it uses most of a processor.
 func (x *Index) Arrange(ctx context.Context, idle bool) (bool, error) {
 	if !x.permitsRuns() {
 		return false, nil
@@ -46,8 +49,8 @@ func (x *Index) Arrange(ctx context.Context, idle bool) (bool, error) {
 	}
 	budget := room.budget(toTidy)
 	if x.merging() {
-		// Continuing a merge requires less free space than beginning one, because the merge's own output has already
-		// lowered the budget.
+		// Continuing a merge requires less free space than beginning one, because the merge's own
+		// output has already lowered the budget.
 		p, _ := x.pieceAt(x.layout.Load().Merge.First)
 		if left := max(0, p.live()-int64(x.merge.kept.bytes)); budget <= min(left, x.sizes.mergeSpace()/2) {
 			return false, nil
@@ -85,13 +88,15 @@ func (s *segment) live() int64 {
 	return s.size() - obsolete
 }
 
-// movable reports whether range scans would become cheaper if the segment's changes were moved into a sorted run.
+// movable reports whether range scans would become cheaper if the segment's changes were moved into
+// a sorted run.
 func (s *segment) movable() bool {
 	return !s.moved && s.gone < s.changes && s.live() < maxMovedChangeBytes*int64(s.changes-s.gone)
 }
 
-// nextSegmentToMove returns the oldest segment that should be moved into a sorted run. It returns nil until more than
-// sizes.slack bytes are waiting to be moved, so that small segments are joined first.
+// nextSegmentToMove returns the oldest segment that should be moved into a sorted run. It returns
+// nil until more than sizes.slack bytes are waiting to be moved, so that small segments are joined
+// first.
 func (x *Index) nextSegmentToMove(compacted []piece, watermark uint64) (oldest *piece, err error) {
 	left, found := int64(0), int64(0)
 	for i := range compacted {
@@ -121,9 +126,9 @@ func (x *Index) nextSegmentToMove(compacted []piece, watermark uint64) (oldest *
 	return nil, nil
 }
 
-// lasting predicts whether the remaining changes of a segment in revision order are long-lived. It returns true if at least
-// three quarters of a sample are still the newest version of their key. Other segments are not worth moving, because they
-// will soon be garbage.
+// lasting predicts whether the remaining changes of a segment in revision order are long-lived. It
+// returns true if at least three quarters of a sample are still the newest version of their key.
+// Other segments are not worth moving, because they will soon be garbage.
 func (x *Index) lasting(p *piece, watermark uint64) (_ bool, err error) {
 	lower, upper := p.bounds()
 	it, err := x.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
@@ -175,9 +180,9 @@ func nextToMerge(compacted []piece, fanIn int, limit int64) []piece {
 	return compacted[from:to]
 }
 
-// bestMerge returns the range sizes[from:to] whose sum is the highest multiple of its largest element. That multiple is at
-// least growth, or the range is empty. The range has at most fanIn elements, none of them is 0, and their sum is at most
-// limit.
+// bestMerge returns the range sizes[from:to] whose sum is the highest multiple of its largest
+// element. That multiple is at least growth, or the range is empty. The range has at most fanIn
+// elements, none of them is 0, and their sum is at most limit.
 func bestMerge(sizes []int64, growth float64, fanIn int, limit int64) (from, to int) {
 	for i := range sizes {
 		rest := sizes[i:min(len(sizes), i+fanIn)]

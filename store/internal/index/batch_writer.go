@@ -6,12 +6,13 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// This file has the helpers for the background jobs that copy changes: rewriting a segment, moving it into a sorted run,
-// and merging runs.
+// This file has the helpers for the background jobs that copy changes: rewriting a segment, moving
+// it into a sorted run, and merging runs.
 
-// eachChange calls fn with each change that is stored in revision order, from revision first up to, but not including,
-// next. If obsolete is not nil, it has one element for each of those changes, and fn gets a nil change where that element
-// is true. The arguments of fn are valid only during the call.
+// eachChange calls fn with each change that is stored in revision order, from revision first up to,
+// but not including, next. If obsolete is not nil, it has one element for each of those changes,
+// and fn gets a nil change where that element is true. The arguments of fn are valid only during
+// the call.
 func (x *Index) eachChange(first, next uint64, obsolete []bool, pace *pacer, fn func(rev uint64, key, change []byte) error) (err error) {
 	n := 0
 	for k, it := range row.Keys(x.db, row.NumberKey(row.SpaceChange, first), row.NumberKey(row.SpaceChange, next), &err) {
@@ -37,11 +38,12 @@ func (x *Index) eachChange(first, next uint64, obsolete []bool, pace *pacer, fn 
 	return err
 }
 
-// maxCopyBytes is the size at which a batchWriter commits its Pebble batch. It limits the batch's memory.
+// maxCopyBytes is the size at which a batchWriter commits its Pebble batch. It limits the batch's
+// memory.
 const maxCopyBytes = 1 << 20
 
-// batchWriter writes the rows of a background job to Pebble in small batches, so that other writers do not have to wait for
-// long.
+// batchWriter writes the rows of a background job to Pebble in small batches, so that other writers
+// do not have to wait for long.
 type batchWriter struct {
 	x            *Index
 	pace         *pacer
@@ -69,7 +71,8 @@ func (w *batchWriter) put(k, value []byte) (err error) {
 	return w.skip()
 }
 
-// skip counts a row that was read but needs no write, so that the job still commits and pauses regularly.
+// skip counts a row that was read but needs no write, so that the job still commits and pauses
+// regularly.
 func (w *batchWriter) skip() error {
 	w.rows++
 	if w.rows < w.x.sizes.step && w.b.Len() < maxCopyBytes {
@@ -98,8 +101,8 @@ func (w *batchWriter) commit() error {
 	return w.pace.rest()
 }
 
-// flush is like commit, but also waits for a flush of the memtables if much has been written. Otherwise, successive copies
-// could fill all memtables, and stall the application of log entries.
+// flush is like commit, but also waits for a flush of the memtables if much has been written.
+// Otherwise, successive copies could fill all memtables, and stall the application of log entries.
 func (w *batchWriter) flush() error {
 	if err := w.commit(); err != nil || w.bytes < 4*maxCopyBytes {
 		return err

@@ -25,12 +25,12 @@ type Found struct {
 	More     bool        // whether the range may have more items
 }
 
-// mostIdleSteps limits how many empty ranges and newer keys a scan passes while the index is locked. The scan of the
-// index rows that follows merges the empty ranges.
+// mostIdleSteps limits how many empty ranges and newer keys a scan passes while the index is
+// locked. The scan of the index rows that follows merges the empty ranges.
 const mostIdleSteps = 64
 
-// ScanCached returns a page of r without reading from the disk. ok is false if the answer is not in memory, or the
-// revision is outside the history. The caller owns the items.
+// ScanCached returns a page of r without reading from the disk. ok is false if the answer is not in
+// memory, or the revision is outside the history. The caller owns the items.
 func (x *Index) ScanCached(r kv.Range, p Page) (_ Found, ok bool) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
@@ -99,8 +99,9 @@ func (m *memory) collect(refs []reference, rest row.Span, p Page) (_ []reference
 	return refs, false, true
 }
 
-// rangeAt returns a range in which a scan of span at revision rev can begin, or nil. An empty range gives way to one
-// that has keys or reaches further, because ranges of different generations are not merged.
+// rangeAt returns a range in which a scan of span at revision rev can begin, or nil. An empty range
+// gives way to one that has keys or reaches further, because ranges of different generations are
+// not merged.
 func (m *memory) rangeAt(span row.Span, reverse bool, rev uint64) (found *cachedRange) {
 	for _, set := range [...]*rangeSet{&m.young.ranges, &m.old.ranges} {
 		c := set.atStart(span, reverse)

@@ -15,8 +15,9 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// Digest is an in-memory index of the keys that were changed in a range of consecutive revisions. With it, a watch that
-// catches up finds the changes to its own keys without reading the others. It is immutable.
+// Digest is an in-memory index of the keys that were changed in a range of consecutive revisions.
+// With it, a watch that catches up finds the changes to its own keys without reading the others. It
+// is immutable.
 type Digest struct {
 	after, through uint64  // it covers the revisions in (after, through]
 	data           []byte  // the concatenated Pebble keys of the changes, in revision order
@@ -33,7 +34,8 @@ func (d *Digest) KeyBytes() int { return len(d.data) }
 // Size returns how much memory d takes up.
 func (d *Digest) Size() int { return cap(d.data) + 4*(cap(d.keyEnds)+cap(d.byKey)) }
 
-// Row returns the Pebble key of the digest's i-th change, which consists of the revision and the user key.
+// Row returns the Pebble key of the digest's i-th change, which consists of the revision and the
+// user key.
 func (d *Digest) Row(i int32) []byte {
 	if i == 0 {
 		return d.data[:d.keyEnds[0]]
@@ -43,8 +45,8 @@ func (d *Digest) Row(i int32) []byte {
 
 func (d *Digest) key(i int32) []byte { return d.Row(i)[row.NumberKeyLen:] }
 
-// Matches returns the positions of the changes whose user key is in s and whose revision is higher than after, in revision
-// order.
+// Matches returns the positions of the changes whose user key is in s and whose revision is higher
+// than after, in revision order.
 func (d *Digest) Matches(s row.Span, after uint64) (found []int32) {
 	lower := row.NumberKey(row.SpaceChange, after+1)
 	first := int32(sort.Search(len(d.keyEnds), func(i int) bool { return bytes.Compare(d.Row(int32(i)), lower) >= 0 }))
@@ -59,12 +61,12 @@ func (d *Digest) Matches(s row.Span, after uint64) (found []int32) {
 	return found
 }
 
-// maxDigestBytes is the total size of keys at which a digest ends early. It limits the work of building one digest, and not
-// the size of the cache.
+// maxDigestBytes is the total size of keys at which a digest ends early. It limits the work of
+// building one digest, and not the size of the cache.
 const maxDigestBytes = 256 << 10
 
-// readDigest builds a digest of the revisions from after+1 up to at most through. It stops at the end of a revision once it
-// has enough changes.
+// readDigest builds a digest of the revisions from after+1 up to at most through. It stops at the
+// end of a revision once it has enough changes.
 func readDigest(r pebble.Reader, after, through uint64, enough int) (_ *Digest, err error) {
 	d, last := &Digest{after: after, through: through}, after
 	for k := range row.Keys(r, row.NumberKey(row.SpaceChange, after+1), row.NumberKey(row.SpaceChange, through+1), &err) {
@@ -83,10 +85,11 @@ func readDigest(r pebble.Reader, after, through uint64, enough int) (_ *Digest, 
 	return d, err
 }
 
-// digests is a cache of Digest values, so that watches that catch up at the same time read the history only once.
+// digests is a cache of Digest values, so that watches that catch up at the same time read the
+// history only once.
 type digests struct {
-	// building is held while a digest is built. Watches that need the same digest wait for it, which also keeps them at
-	// nearby revisions.
+	// building is held while a digest is built. Watches that need the same digest wait for it,
+	// which also keeps them at nearby revisions.
 	building wait.Lock
 
 	mu         sync.Mutex
@@ -96,12 +99,13 @@ type digests struct {
 	extraBytes int // by how much the cache may temporarily exceed its limit; see add
 }
 
-// OversizeDigestTTL is how long the cache of digests may exceed its limit to hold a very large revision. A watch that comes
-// later reads that revision once more, which takes a small fraction of this time.
+// OversizeDigestTTL is how long the cache of digests may exceed its limit to hold a very large
+// revision. A watch that comes later reads that revision once more, which takes a small fraction of
+// this time.
 const OversizeDigestTTL = 10 * time.Second
 
-// find returns the cached digest that covers revision after+1. If there is none, it returns the highest revision that a new
-// digest may cover without overlapping a cached one.
+// find returns the cached digest that covers revision after+1. If there is none, it returns the
+// highest revision that a new digest may cover without overlapping a cached one.
 func (c *digests) find(after uint64) (_ *Digest, through uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -115,9 +119,9 @@ func (c *digests) find(after uint64) (_ *Digest, through uint64) {
 	return c.list[i], 0
 }
 
-// add caches a digest, and evicts the oldest ones until all fit into limit. A digest contains whole revisions, so it may be
-// too large for that. The cache then grows by twice the digest's size for a while. Otherwise each watch would read the
-// whole revision to find its own changes.
+// add caches a digest, and evicts the oldest ones until all fit into limit. A digest contains whole
+// revisions, so it may be too large for that. The cache then grows by twice the digest's size for a
+// while. Otherwise each watch would read the whole revision to find its own changes.
 func (c *digests) add(d *Digest, limit int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -151,8 +155,8 @@ func (c *digests) trimLocked(limit int) {
 	}
 }
 
-// Digest returns a digest that covers revision after+1, from the cache or by reading snap. A cached one may extend beyond
-// newest. snap must contain all changes from after+1 to newest.
+// Digest returns a digest that covers revision after+1, from the cache or by reading snap. A cached
+// one may extend beyond newest. snap must contain all changes from after+1 to newest.
 func (x *Index) Digest(snap *pebble.Snapshot, after, newest uint64) (d *Digest, err error) {
 	c := &x.digests
 	if d, _ = c.find(after); d != nil {

@@ -8,17 +8,19 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// This file adds what a range scan has read to the memory: versions, values, and the order of the keys. A page that is
-// read for the first time gets only space that is plentiful, so that an export evicts nothing. A page that is read again
-// is cached like a key that Get has read.
+// This file adds what a range scan has read to the memory: versions, values, and the order of the
+// keys. A page that is read for the first time gets only space that is plentiful, so that an export
+// evicts nothing. A page that is read again is cached like a key that Get has read.
 
 const (
 	// A large page is cached in parts of these sizes, because the index is locked meanwhile.
 	partItems = 2048
 	partBytes = 1 << 20
-	// mostUnlisted is how many other keys may have changed since a page's revision for its range to be cached.
+	// mostUnlisted is how many other keys may have changed since a page's revision for its range to
+	// be cached.
 	mostUnlisted = 64
-	// mostBirths is how many keys may be created during a scan, anywhere, for its range to be cached.
+	// mostBirths is how many keys may be created during a scan, anywhere, for its range to be
+	// cached.
 	mostBirths = 16 << 10
 )
 
@@ -37,7 +39,8 @@ type Filler struct {
 
 var fillers = sync.Pool{New: func() any { return new(Filler) }}
 
-// Filler returns a Filler for a scan that begins after this call, or nil if the source is a snapshot.
+// Filler returns a Filler for a scan that begins after this call, or nil if the source is a
+// snapshot.
 func (s Source) Filler() *Filler {
 	if s.snap != nil {
 		return nil
@@ -140,7 +143,8 @@ func partLen(items []kv.Item) (n int) {
 	return n
 }
 
-// addPart caches the items of a span, and their order. It reports whether the memory has taken all items.
+// addPart caches the items of a span, and their order. It reports whether the memory has taken all
+// items.
 func (f *Filler) addPart(span row.Span, p Page, items []kv.Item, versions []row.Version, again bool) bool {
 	m := &f.x.mu
 	c := cachedRange{Span: span, since: uint64(p.Revision), keys: f.refs[:0]}
@@ -160,7 +164,8 @@ func (f *Filler) addPart(span row.Span, p Page, items []kv.Item, versions []row.
 	return taken
 }
 
-// addItems caches the items, and appends to c those that are still live. It reports whether the memory has taken all.
+// addItems caches the items, and appends to c those that are still live. It reports whether the
+// memory has taken all.
 func (f *Filler) addItems(c *cachedRange, items []kv.Item, versions []row.Version, again bool) bool {
 	m := &f.x.mu
 	for i := range items {
@@ -187,7 +192,8 @@ func (f *Filler) addItems(c *cachedRange, items []kv.Item, versions []row.Versio
 	return !m.full()
 }
 
-// addUnlisted inserts into c the keys that have been created after the page's revision. It reports whether it knows them all.
+// addUnlisted inserts into c the keys that have been created after the page's revision. It reports
+// whether it knows them all.
 func (f *Filler) addUnlisted(c *cachedRange) bool {
 	m := &f.x.mu
 	if m.births.before-f.births.before > mostBirths {

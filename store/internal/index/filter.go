@@ -10,9 +10,9 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// bloomFilter is a Bloom filter of the user keys in the index, including those whose index rows are not written yet. It
-// spares the write of a new key a search through all levels of Pebble. All bits of a key are in one word, so that a lookup
-// has at most one cache miss.
+// bloomFilter is a Bloom filter of the user keys in the index, including those whose index rows are
+// not written yet. It spares the write of a new key a search through all levels of Pebble. All bits
+// of a key are in one word, so that a lookup has at most one cache miss.
 //
 // Pebble's own filters cannot spare that search, because Get skips those of the last level.
 type bloomFilter struct {
@@ -20,19 +20,20 @@ type bloomFilter struct {
 	keys  int // how many keys it was sized for
 }
 
-// newBloomFilter returns a filter with 4 bytes for each key, which is enough for filterGrowth times as many keys.
+// newBloomFilter returns a filter with 4 bytes for each key, which is enough for filterGrowth times
+// as many keys.
 func newBloomFilter(keys, maxBytes int) *bloomFilter {
 	return &bloomFilter{words: make([]atomic.Uint64, filterBytes(keys, maxBytes)/8+1), keys: keys}
 }
 
 func filterBytes(keys, maxBytes int) int { return min(4*keys, maxBytes) }
 
-// filterGrowth is how many times its original number of keys a Bloom filter may hold before it is rebuilt. The false
-// positive rate is then about 2%.
+// filterGrowth is how many times its original number of keys a Bloom filter may hold before it is
+// rebuilt. The false positive rate is then about 2%.
 const filterGrowth = 3
 
-// filterHash is FNV-1a, with its bits mixed. It must be the same in every process, because the Bloom filter is saved to
-// disk.
+// filterHash is FNV-1a, with its bits mixed. It must be the same in every process, because the
+// Bloom filter is saved to disk.
 func filterHash[K []byte | string](key K) uint64 {
 	h := uint64(0xcbf29ce484222325)
 	for i := range len(key) {
@@ -54,7 +55,8 @@ func (f *bloomFilter) add(hash uint64) {
 	}
 }
 
-// excludes reports whether the key with this hash is certainly not in the filter. A nil filter excludes no key.
+// excludes reports whether the key with this hash is certainly not in the filter. A nil filter
+// excludes no key.
 func (f *bloomFilter) excludes(hash uint64) bool {
 	if f == nil {
 		return false
@@ -70,19 +72,20 @@ func (f *bloomFilter) size() int {
 	return 8 * len(f.words)
 }
 
-// census holds the Bloom filter of all keys, and the counters that decide when it is rebuilt or saved.
+// census holds the Bloom filter of all keys, and the counters that decide when it is rebuilt or
+// saved.
 type census struct {
 	filter *bloomFilter // nil until it has first been built or loaded
 	next   *bloomFilter // the filter that is being built; nil if no rebuild is running
-	// rows is the number of keys that the last rebuild found, or an upper bound. created and deleted count the keys that
-	// have been created and deleted since that rebuild began.
+	// rows is the number of keys that the last rebuild found, or an upper bound. created and
+	// deleted count the keys that have been created and deleted since that rebuild began.
 	rows, created, deleted int
-	// exact is true if no index row has been removed since the last rebuild began. A new filter would then have the same
-	// keys.
+	// exact is true if no index row has been removed since the last rebuild began. A new filter
+	// would then have the same keys.
 	exact bool
 
-	// These compare the filter with the copy that was last saved to disk: the number of keys in that copy, the number of
-	// changes since, and whether the filter has been replaced since.
+	// These compare the filter with the copy that was last saved to disk: the number of keys in
+	// that copy, the number of changes since, and whether the filter has been replaced since.
 	savedKeys, unsaved int
 	filterReplaced     bool
 }
@@ -93,8 +96,9 @@ func (c *census) create(hash uint64) {
 	c.next.add(hash)
 }
 
-// rebuildDue reports whether the Bloom filter should be rebuilt. The changes since the last rebuild are then a fixed share
-// of all keys, so the amortized cost for each change is only a few steps. Fewer than least keys are not worth a rebuild.
+// rebuildDue reports whether the Bloom filter should be rebuilt. The changes since the last rebuild
+// are then a fixed share of all keys, so the amortized cost for each change is only a few steps.
+// Fewer than least keys are not worth a rebuild.
 func (c *census) rebuildDue(least int) bool {
 	keys := c.rows + c.created
 	if c.filter == nil {
@@ -103,7 +107,8 @@ func (c *census) rebuildDue(least int) bool {
 	return c.filterOverfull() || c.deleted >= max(least, keys/4)
 }
 
-// filterOverfull reports whether the Bloom filter holds so many keys that it gives too many false positives.
+// filterOverfull reports whether the Bloom filter holds so many keys that it gives too many false
+// positives.
 func (c *census) filterOverfull() bool { return c.rows+c.created > filterGrowth*c.filter.keys }
 
 // absentLocked reports whether the Bloom filter proves that key is not in the index.
@@ -111,16 +116,17 @@ func (x *Index) absentLocked(key []byte) bool {
 	return x.mu.census.filter.excludes(filterHash(key))
 }
 
-// SurveyDue reports whether Survey should be called to rebuild the Bloom filter, or to find the key ranges that deletions
-// have emptied.
+// SurveyDue reports whether Survey should be called to rebuild the Bloom filter, or to find the key
+// ranges that deletions have emptied.
 func (x *Index) SurveyDue() bool {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	return x.mu.census.rebuildDue(x.sizes.rowsPerWrite)
 }
 
-// Survey scans all keys, to rebuild the Bloom filter and to find empty key ranges that later scans can skip. It uses a
-// third of a processor. It calls check often, and ends if that returns an error or ctx is done. Calls must not overlap.
+// Survey scans all keys, to rebuild the Bloom filter and to find empty key ranges that later scans
+// can skip. It uses a third of a processor. It calls check often, and ends if that returns an error
+// or ctx is done. Calls must not overlap.
 func (x *Index) Survey(ctx context.Context, check func() error) error {
 	p := newPacer(ctx)
 	return x.rebuildFilter(func() error {
@@ -131,9 +137,9 @@ func (x *Index) Survey(ctx context.Context, check func() error) error {
 	})
 }
 
-// rebuildFilter does the work of Survey. It finds the empty key ranges before a reader has to, and fills a new Bloom filter
-// unless the old one is as good. It calls rest often, and ends if that returns an error. After a failed read, the index has
-// no filter. Calls must not overlap.
+// rebuildFilter does the work of Survey. It finds the empty key ranges before a reader has to, and
+// fills a new Bloom filter unless the old one is as good. It calls rest often, and ends if that
+// returns an error. After a failed read, the index has no filter. Calls must not overlap.
 func (x *Index) rebuildFilter(rest func() error) error {
 	var keep bool
 	x.changeCensus(func(c *census) { keep = c.exact && c.filter != nil && !c.filterOverfull() })
@@ -164,7 +170,8 @@ func (x *Index) rebuildFilter(rest func() error) error {
 			c.rows = rows
 			c.filterReplaced = true
 		case errors.Is(err, kv.ErrClosed):
-			// The store is closing. Restore the counters, so that the rebuild is still due after a restart.
+			// The store is closing. Restore the counters, so that the rebuild is still due after a
+			// restart.
 			c.created += before.created
 			c.deleted += before.deleted
 			c.exact = false
@@ -175,8 +182,9 @@ func (x *Index) rebuildFilter(rest func() error) error {
 	return err
 }
 
-// findGaps scans all keys to find empty key ranges, without rebuilding the Bloom filter. So it can skip the ranges that are
-// already known, instead of reading their rows again and pushing other blocks out of Pebble's cache.
+// findGaps scans all keys to find empty key ranges, without rebuilding the Bloom filter. So it can
+// skip the ranges that are already known, instead of reading their rows again and pushing other
+// blocks out of Pebble's cache.
 func (x *Index) findGaps(rest func() error) error {
 	x.mu.RLock()
 	rev, deleted := uint64(x.mu.state.Revision), x.mu.census.deleted
@@ -188,8 +196,8 @@ func (x *Index) findGaps(rest func() error) error {
 	return err
 }
 
-// scanAllKeys calls fn with each key in the index, including deleted ones. It skips known empty key ranges as far as after
-// allows; see Course.After.
+// scanAllKeys calls fn with each key in the index, including deleted ones. It skips known empty key
+// ranges as far as after allows; see Course.After.
 func (x *Index) scanAllKeys(after uint64, rest func() error, fn func(key []byte)) (err error) {
 	rows := 0
 	for left := row.AllKeys; err == nil && !left.Empty(); {
@@ -204,7 +212,8 @@ func (x *Index) scanAllKeys(after uint64, rest func() error, fn func(key []byte)
 				}
 			}
 			if rows%(x.sizes.step*x.sizes.rowsPerWrite) == 0 {
-				// An open iterator keeps Pebble from deleting old files, so continue with a new one.
+				// An open iterator keeps Pebble from deleting old files, so continue with a new
+				// one.
 				left = row.Span{Lower: row.AllKeys.Lower + string(key) + "\x00", Upper: row.AllKeys.Upper}
 				break
 			}
@@ -213,7 +222,8 @@ func (x *Index) scanAllKeys(after uint64, rest func() error, fn func(key []byte)
 	return err
 }
 
-// estimateKeys returns about how many keys the index has, including those whose index rows are not written yet.
+// estimateKeys returns about how many keys the index has, including those whose index rows are not
+// written yet.
 func (x *Index) estimateKeys() (int, error) {
 	x.mu.RLock()
 	c, waiting := x.mu.census, len(x.mu.changed)
@@ -226,8 +236,8 @@ func (x *Index) estimateKeys() (int, error) {
 	return min(c.rows, int(bytes/8)+waiting) + c.created, row.AsCorrupt(err)
 }
 
-// changeCensus calls fn with the index locked, and then adjusts the limit of the key and value cache to the new size of the
-// Bloom filters.
+// changeCensus calls fn with the index locked, and then adjusts the limit of the key and value
+// cache to the new size of the Bloom filters.
 func (x *Index) changeCensus(fn func(*census)) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -249,8 +259,8 @@ func (e *emptied) add(key string) {
 	e.first, e.last = min(e.first, key), max(e.last, key)
 }
 
-// Explore scans the range in which many keys have just been deleted, so that it is cached as empty before a reader or
-// Survey gets there. It stops early if it finds many live keys there.
+// Explore scans the range in which many keys have just been deleted, so that it is cached as empty
+// before a reader or Survey gets there. It stops early if it finds many live keys there.
 func (x *Index) Explore() (err error) {
 	x.mu.Lock()
 	e, rev := x.mu.emptied, x.mu.state.Revision

@@ -6,13 +6,14 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// gap is a range of user keys that is known to contain no live key. A range scan skips it, instead of visiting the rows of
-// deleted keys and Pebble's tombstones one by one.
+// gap is a range of user keys that is known to contain no live key. A range scan skips it, instead
+// of visiting the rows of deleted keys and Pebble's tombstones one by one.
 type gap struct {
 	row.Span
 	lastChange uint64 // no key in the range has changed after this revision, apart from garbage-collected history
-	// savedAtLower and savedAtUpper estimate how many iterator steps the gap saves near each of its ends. If new keys split
-	// a gap, the parts between two new keys get zero for both, because they usually hide no deleted rows.
+	// savedAtLower and savedAtUpper estimate how many iterator steps the gap saves near each of its
+	// ends. If new keys split a gap, the parts between two new keys get zero for both, because they
+	// usually hide no deleted rows.
 	savedAtLower, savedAtUpper int
 }
 
@@ -22,7 +23,8 @@ func (g *gap) weight() int { return g.savedAtLower + g.savedAtUpper }
 // size returns how much memory g takes up in a gapNode.
 func (g *gap) size() int { return 96 + len(g.Lower) + len(g.Upper) }
 
-// commonPrefixLen returns the length of the prefix that the gap's bounds have in common. It is short for a wide gap.
+// commonPrefixLen returns the length of the prefix that the gap's bounds have in common. It is
+// short for a wide gap.
 func (g *gap) commonPrefixLen() (n int) {
 	for n < min(len(g.Lower), len(g.Upper)) && g.Lower[n] == g.Upper[n] {
 		n++
@@ -30,8 +32,8 @@ func (g *gap) commonPrefixLen() (n int) {
 	return n
 }
 
-// gaps is the set of empty key ranges that scans have found. It is a cache: it is kept in memory, differs between members,
-// and never changes the result of a read.
+// gaps is the set of empty key ranges that scans have found. It is a cache: it is kept in memory,
+// differs between members, and never changes the result of a read.
 type gaps struct {
 	tree            *gapNode // no two gaps in it overlap
 	bytes, limit    int
@@ -39,12 +41,13 @@ type gaps struct {
 	rng             rand.PCG // for the priorities in the tree
 }
 
-// maxGapBytes returns the most memory that the gaps may take from a cache of this size. They take only what they use; see
-// shareMemoryLocked. A gap saves far more work than a cached key of the same size.
+// maxGapBytes returns the most memory that the gaps may take from a cache of this size. They take
+// only what they use; see shareMemoryLocked. A gap saves far more work than a cached key of the
+// same size.
 func maxGapBytes(cache int) int { return cache / 4 }
 
-// shareMemoryLocked sets the limit of the key and value cache to the memory that the Bloom filters, the gaps and the
-// engine do not use. It keeps a little even if all of those are at their limits.
+// shareMemoryLocked sets the limit of the key and value cache to the memory that the Bloom filters,
+// the gaps and the engine do not use. It keeps a little even if all of those are at their limits.
 func (x *Index) shareMemoryLocked() {
 	c := &x.mu.census
 	left := x.sizes.memory - c.filter.size() - c.next.size() - x.mu.gaps.bytes - x.mu.lent
@@ -74,7 +77,8 @@ func (l *gaps) add(g gap) {
 	l.insert(g)
 }
 
-// divide splits the gap that contains a newly created key, if there is one, into the parts below and above that key.
+// divide splits the gap that contains a newly created key, if there is one, into the parts below
+// and above that key.
 func (l *gaps) divide(key string) {
 	g := l.tree.containing(key)
 	if g == nil {
@@ -86,11 +90,12 @@ func (l *gaps) divide(key string) {
 	l.insert(gap{Span: row.Span{Lower: next, Upper: g.Upper}, lastChange: g.lastChange, savedAtUpper: g.savedAtUpper})
 }
 
-// insert adds a gap that overlaps no other, and evicts the least useful gaps until the rest fit. These may include the new
-// one. So if scans use more gaps than fit, most of the cached ones stay instead of being cycled out.
+// insert adds a gap that overlaps no other, and evicts the least useful gaps until the rest fit.
+// These may include the new one. So if scans use more gaps than fit, most of the cached ones stay
+// instead of being cycled out.
 //
-// Each key that is created in a gap can split off a gap with zero weight. Those get only a small part of the limit, because
-// they would otherwise take all of it from the key and value cache.
+// Each key that is created in a gap can split off a gap with zero weight. Those get only a small
+// part of the limit, because they would otherwise take all of it from the key and value cache.
 func (l *gaps) insert(g gap) {
 	if g.Empty() {
 		return
@@ -114,9 +119,9 @@ func (l *gaps) count(g *gap, bytes int) {
 	}
 }
 
-// births is a node in a linked list of newly created keys, with one node for each applied batch. The index keeps only the
-// last node, which is still empty. A scan keeps the node at which it began, so that it can exclude the keys that were
-// created since from the gaps that it finds.
+// births is a node in a linked list of newly created keys, with one node for each applied batch.
+// The index keeps only the last node, which is still empty. A scan keeps the node at which it
+// began, so that it can exclude the keys that were created since from the gaps that it finds.
 type births struct {
 	keys   []string
 	before int // the number of keys in all earlier nodes

@@ -29,8 +29,8 @@ func queueGap(queue int) gap {
 	return gap{Span: row.SpanOf(queueKey(queue, 0), queueKey(queue, 350), false), savedAtLower: 350}
 }
 
-// TestManyGaps visits queues in turn. With a cache of 128 MiB, which is the default, 60,000 gaps fit. If they do not fit, those that
-// do must still be of use.
+// TestManyGaps visits queues in turn. With a cache of 128 MiB, which is the default, 60,000 gaps
+// fit. If they do not fit, those that do must still be of use.
 func TestManyGaps(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()

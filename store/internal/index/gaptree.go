@@ -2,9 +2,9 @@ package index
 
 import "github.com/replkv/replkv/store/internal/row"
 
-// gapNode is a node in a tree of empty key ranges. The tree is a treap: it is sorted by the bounds of the ranges, and
-// balanced by random priorities. Each operation takes logarithmic time, which matters because the index is locked during
-// it. The empty tree is nil.
+// gapNode is a node in a tree of empty key ranges. The tree is a treap: it is sorted by the bounds
+// of the ranges, and balanced by random priorities. Each operation takes logarithmic time, which
+// matters because the index is locked during it. The empty tree is nil.
 type gapNode struct {
 	gap
 	left, right  *gapNode
@@ -13,8 +13,8 @@ type gapNode struct {
 	commonPrefix int32    // caches gap.commonPrefixLen()
 }
 
-// lessUseful reports whether the gap t should be evicted before o. Of two gaps that save the same number of steps, the
-// wider one stays.
+// lessUseful reports whether the gap t should be evicted before o. Of two gaps that save the same
+// number of steps, the wider one stays.
 func (t *gapNode) lessUseful(o *gapNode) bool {
 	switch {
 	case t.weight() != o.weight():
@@ -36,7 +36,8 @@ func (t *gapNode) update() *gapNode {
 	return t
 }
 
-// overlap returns the first gap that overlaps s, or the last one if reverse is true. It returns nil if there is none.
+// overlap returns the first gap that overlaps s, or the last one if reverse is true. It returns nil
+// if there is none.
 func (t *gapNode) overlap(s row.Span, reverse bool) (found *gapNode) {
 	for t != nil {
 		switch {

@@ -9,7 +9,8 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// This file chooses the steps of garbage collection. Garbage is every byte in the state's files that is not live:
+// This file chooses the steps of garbage collection. Garbage is every byte in the state's files
+// that is not live:
 //
 //   - obsolete changes, which the segments count;
 //   - rows that have been deleted or overwritten, until a Pebble compaction drops them;
@@ -19,16 +20,17 @@ import (
 // A Pebble compaction frees the second and the last kind. Rewriting a segment frees the others.
 
 const (
-	// UsualPart sets how much garbage is tolerated while disk space is not short: 1/UsualPart of the state. With a lower
-	// limit, each change that outlives its neighbours would be rewritten more often.
+	// UsualPart sets how much garbage is tolerated while disk space is not short: 1/UsualPart of
+	// the state. With a lower limit, each change that outlives its neighbours would be rewritten
+	// more often.
 	UsualPart = 2
-	// strictPart replaces UsualPart for callers that want all space back. Freeing the last 1/strictPart of the garbage
-	// could rewrite the whole state.
+	// strictPart replaces UsualPart for callers that want all space back. Freeing the last
+	// 1/strictPart of the garbage could rewrite the whole state.
 	strictPart = 256
 )
 
-// piece holds the statistics of one segment of the compacted history for garbage collection: a copy of the segment's
-// counters, and its share of the waste in Pebble's files.
+// piece holds the statistics of one segment of the compacted history for garbage collection: a copy
+// of the segment's counters, and its share of the waste in Pebble's files.
 type piece struct {
 	segment
 	next        uint64 // first revision of the next segment
@@ -36,13 +38,15 @@ type piece struct {
 	smallFiles  int
 }
 
-// bounds returns the range of Pebble keys that holds the segment's changes while they are in revision order.
+// bounds returns the range of Pebble keys that holds the segment's changes while they are in
+// revision order.
 func (p *piece) bounds() (lower, upper []byte) {
 	return row.NumberKey(row.SpaceChange, p.first), row.NumberKey(row.SpaceChange, p.next)
 }
 
-// pieces returns the statistics of the segments up to the GC watermark, the total size of all newer segments, and the
-// watermark itself. The watermark is the last revision whose obsolete changes have been counted.
+// pieces returns the statistics of the segments up to the GC watermark, the total size of all newer
+// segments, and the watermark itself. The watermark is the last revision whose obsolete changes
+// have been counted.
 func (x *Index) pieces() (compacted []piece, recent int64, watermark uint64) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
@@ -58,8 +62,8 @@ func (x *Index) pieces() (compacted []piece, recent int64, watermark uint64) {
 	return compacted, recent, watermark
 }
 
-// pieceAt returns the statistics of the segment that contains rev, and the GC watermark. rev must not be above the
-// watermark.
+// pieceAt returns the statistics of the segment that contains rev, and the GC watermark. rev must
+// not be above the watermark.
 func (x *Index) pieceAt(rev uint64) (p piece, watermark uint64) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
@@ -68,8 +72,9 @@ func (x *Index) pieceAt(rev uint64) (p piece, watermark uint64) {
 	return piece{segment: l[i], next: l[i+1].first}, l.edge()
 }
 
-// apportionWaste divides the unreferenced bytes of a Pebble table among the segments that it overlaps, in proportion to
-// their likely share of its rows. It skips segments that have been moved into sorted runs.
+// apportionWaste divides the unreferenced bytes of a Pebble table among the segments that it
+// overlaps, in proportion to their likely share of its rows. It skips segments that have been moved
+// into sorted runs.
 func apportionWaste(t *engine.ChangeTable, all []piece) {
 	at := func(rev uint64) int {
 		i, _ := slices.BinarySearchFunc(all, rev+1, func(p piece, end uint64) int { return cmp.Compare(p.next, end) })
@@ -108,7 +113,8 @@ const (
 	stepGather         // copy small tables of the readable history into fewer files
 )
 
-// gcPlanner chooses the steps of one round of garbage collection. It chooses no step twice, so a round always ends.
+// gcPlanner chooses the steps of one round of garbage collection. It chooses no step twice, so a
+// round always ends.
 type gcPlanner struct {
 	// Garbage is tolerated up to 1/part of the state, or up to slack bytes.
 	part, slack    int64
@@ -120,8 +126,9 @@ type gcPlanner struct {
 	rewritten      map[uint64]bool // the first revisions of the segments that it has chosen to rewrite
 }
 
-// newCollector returns a planner that tolerates garbage up to 1/part of the state. The fixed allowance for a small state
-// (sizes.slack) shrinks with the square of part, because a quota can be smaller than the usual allowance.
+// newCollector returns a planner that tolerates garbage up to 1/part of the state. The fixed
+// allowance for a small state (sizes.slack) shrinks with the square of part, because a quota can be
+// smaller than the usual allowance.
 func newCollector(part int, z *sizes) *gcPlanner {
 	n := int64(min(max(part, 1), 1<<16))
 	return &gcPlanner{part: n, slack: z.slack * UsualPart * UsualPart / (n * n), measureBudget: 4 * z.segmentChanges, segmentChanges: z.segmentChanges,
@@ -129,16 +136,17 @@ func newCollector(part int, z *sizes) *gcPlanner {
 }
 
 const (
-	// stepOverheadBytes is the fixed cost of any step of garbage collection, expressed in bytes of copying.
+	// stepOverheadBytes is the fixed cost of any step of garbage collection, expressed in bytes of
+	// copying.
 	stepOverheadBytes = 256 << 10
-	// toleratedSmallFiles is how many small files are not worth a step of garbage collection. Each flush of a quiet store
-	// adds some, and Pebble merges only those that overlap. The limit rises with the size of the state, as the cost of a
-	// step does.
+	// toleratedSmallFiles is how many small files are not worth a step of garbage collection. Each
+	// flush of a quiet store adds some, and Pebble merges only those that overlap. The limit rises
+	// with the size of the state, as the cost of a step does.
 	toleratedSmallFiles = 12
 )
 
-// next returns the next step of garbage collection, and the segment that it applies to. The arguments are the results of
-// Index.pieces, and the usage of Pebble's files.
+// next returns the next step of garbage collection, and the segment that it applies to. The
+// arguments are the results of Index.pieces, and the usage of Pebble's files.
 func (c *gcPlanner) next(compacted []piece, recent int64, files engine.Usage) (gcStep, *piece) {
 	rows := recent
 	for i := range compacted {
@@ -147,8 +155,8 @@ func (c *gcPlanner) next(compacted []piece, recent int64, files engine.Usage) (g
 	for i := range files.Tables {
 		apportionWaste(&files.Tables[i], compacted)
 	}
-	// Segments count bytes before compression, so estimate the compression ratio. Its lower bound is for rows that have not
-	// been flushed.
+	// Segments count bytes before compression, so estimate the compression ratio. Its lower bound
+	// is for rows that have not been flushed.
 	shrink := min(1, max(1.0/16, float64(files.Changes-files.Obsolete)/float64(rows+1)))
 	onDisk := func(n int64) int64 { return int64(float64(n) * shrink) }
 
@@ -179,7 +187,8 @@ func (c *gcPlanner) next(compacted []piece, recent int64, files engine.Usage) (g
 	tooMuch := func(n int64) bool { return n > c.slack && n*(c.part-1) > live-(n-garbage) }
 	switch {
 	case mostProfitable.score > 0 && tooMuch(garbage+garbage/16):
-		// With the margin of 1/16, segments whose changes have similar sizes are rewritten without being measured first.
+		// With the margin of 1/16, segments whose changes have similar sizes are rewritten without
+		// being measured first.
 		return c.chooseStep(mostProfitable.piece)
 	case leastKnown.score > 0 && c.measureBudget > 0 && tooMuch(garbage+uncertain):
 		c.measureBudget -= min(leastKnown.piece.changes, c.segmentChanges) // measuring a sorted run reads only its samples
@@ -197,15 +206,16 @@ func (c *gcPlanner) next(compacted []piece, recent int64, files engine.Usage) (g
 }
 
 const (
-	// splitTable is half the size at which a Pebble compaction splits its output. Copying tables of this size together
-	// would not produce larger ones.
+	// splitTable is half the size at which a Pebble compaction splits its output. Copying tables of
+	// this size together would not produce larger ones.
 	splitTable = 128 << 10
 	// These limit how many small tables one stepGather copies into one.
 	minGatheredTables, mostGathered = 8, 32
 )
 
-// nextToGather returns a range of revisions, from first on, whose small Pebble tables should be rewritten as one, or nil.
-// Without this, history that stays readable for long would have a few files for each memtable flush.
+// nextToGather returns a range of revisions, from first on, whose small Pebble tables should be
+// rewritten as one, or nil. Without this, history that stays readable for long would have a few
+// files for each memtable flush.
 func nextToGather(kept []engine.KeptTable, first uint64) *piece {
 	small := func(t engine.KeptTable) bool { return t.First >= first && t.Bytes < splitTable }
 	for from, to := 0, 0; from < len(kept); from = to + 1 {
@@ -220,8 +230,8 @@ func nextToGather(kept []engine.KeptTable, first uint64) *piece {
 	return nil
 }
 
-// chooseStep returns the step that rewrites the segment p, or the Pebble compaction if p is nil, and records that it has
-// been chosen.
+// chooseStep returns the step that rewrites the segment p, or the Pebble compaction if p is nil,
+// and records that it has been chosen.
 func (c *gcPlanner) chooseStep(p *piece) (gcStep, *piece) {
 	if p == nil {
 		c.compacted = true

@@ -7,8 +7,9 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// GetCached returns the item stored under key at revision rev, which may be in the future, without reading from the disk.
-// ok is false if the answer is not in memory. The index must still have the history after rev.
+// GetCached returns the item stored under key at revision rev, which may be in the future, without
+// reading from the disk. ok is false if the answer is not in memory. The index must still have the
+// history after rev.
 func (x *Index) GetCached(key string, rev uint64) (item kv.Item, ok bool, err error) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
@@ -89,7 +90,8 @@ func (x *Index) Get(key string, rev uint64) (kv.Item, error) {
 			x.read(key, &v, item.Value, rotations)
 			return item, nil
 		}
-		// If the key has changed since v was read, that version may have been garbage-collected, so try again.
+		// If the key has changed since v was read, that version may have been garbage-collected, so
+		// try again.
 		if now, err2 := x.Newest([]byte(key)); !errors.Is(err, row.ErrNoChange) || err2 != nil || now.Mod == v.Mod {
 			return item, errors.Join(err, err2)
 		}

@@ -11,7 +11,8 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// views tracks the open read views that have no Pebble snapshot, and so rely on the history not being garbage-collected.
+// views tracks the open read views that have no Pebble snapshot, and so rely on the history not
+// being garbage-collected.
 type views struct {
 	sync.Mutex
 	open map[*Hold]struct{}
@@ -20,17 +21,19 @@ type views struct {
 	snapshots atomic.Int64 // the number of Pebble snapshots that other views hold
 }
 
-// Hold keeps the old versions that an open read view needs from being garbage-collected. The zero value is ready for Admit.
+// Hold keeps the old versions that an open read view needs from being garbage-collected. The zero
+// value is ready for Admit.
 type Hold struct {
 	oldest kv.Revision // the view needs the history after this revision
 
-	// A view normally reads the live Pebble database, and goes back from each key's newest version. It gets a snapshot only
-	// if history that it needs is about to be garbage-collected.
+	// A view normally reads the live Pebble database, and goes back from each key's newest version.
+	// It gets a snapshot only if history that it needs is about to be garbage-collected.
 	pinned atomic.Pointer[sharedSnapshot]
 }
 
-// Admit registers h, so that the history after the revision that oldest returns stays readable until Dismiss. oldest runs
-// while the index is locked, so no batch is being published. It must not call the index.
+// Admit registers h, so that the history after the revision that oldest returns stays readable
+// until Dismiss. oldest runs while the index is locked, so no batch is being published. It must not
+// call the index.
 func (x *Index) Admit(h *Hold, oldest func() (kv.Revision, error)) (err error) {
 	// Lock before oldest reads the state, so that protect cannot miss a view of an older state.
 	x.views.Lock()
@@ -58,8 +61,9 @@ func (x *Index) Dismiss(h *Hold) {
 	h.pinned.Load().release(x)
 }
 
-// ReadHeld calls fn with a source that has the history that h keeps. If garbage collection gives h a snapshot during the
-// call, fn may have missed some history, and is called again with that snapshot.
+// ReadHeld calls fn with a source that has the history that h keeps. If garbage collection gives h
+// a snapshot during the call, fn may have missed some history, and is called again with that
+// snapshot.
 func (x *Index) ReadHeld(h *Hold, fn func(Source) error) error {
 	if h.pinned.Load() == nil {
 		if err := fn(Source{x: x}); h.pinned.Load() == nil {
@@ -69,15 +73,16 @@ func (x *Index) ReadHeld(h *Hold, fn func(Source) error) error {
 	return fn(Source{x: x, snap: h.pinned.Load().snap, layout: h.pinned.Load().layout})
 }
 
-// GetHeld is like GetCached, for a read view whose history is kept by the hold h. ok is false once h has a Pebble snapshot,
-// because garbage collection may then have removed a key from the index that the snapshot still has.
+// GetHeld is like GetCached, for a read view whose history is kept by the hold h. ok is false once
+// h has a Pebble snapshot, because garbage collection may then have removed a key from the index
+// that the snapshot still has.
 func (x *Index) GetHeld(h *Hold, key string, rev uint64) (item kv.Item, ok bool, err error) {
 	item, ok, err = x.GetCached(key, rev)
 	return item, ok && h.pinned.Load() == nil, err
 }
 
-// protect gives a Pebble snapshot to each open read view that needs history up to the revision compacted. That history can
-// be garbage-collected afterwards.
+// protect gives a Pebble snapshot to each open read view that needs history up to the revision
+// compacted. That history can be garbage-collected afterwards.
 func (x *Index) protect(compacted kv.Revision) error {
 	each := func(fn func(*Hold)) {
 		x.views.Lock()

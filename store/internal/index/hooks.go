@@ -6,7 +6,8 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// This file serves the tests of package store, which drive an index by applying log entries. Other code must not use it.
+// This file serves the tests of package store, which drive an index by applying log entries. Other
+// code must not use it.
 
 // TestHooks lets a test inspect an index, and run single steps of its background work.
 type TestHooks struct{ x *Index }
@@ -57,7 +58,8 @@ func (h TestHooks) Stats() TestStats {
 	return s
 }
 
-// Visits returns how many Pebble rows have been stepped over or looked up, by reads and by the application of log entries.
+// Visits returns how many Pebble rows have been stepped over or looked up, by reads and by the
+// application of log entries.
 func (h TestHooks) Visits() int64 { return h.x.visits.Load() }
 
 // OpenViews returns the number of open read views that have no Pebble snapshot.
@@ -75,24 +77,27 @@ func (h TestHooks) FirstGap(s row.Span) row.Span {
 	return g.Span
 }
 
-// Slack returns a pointer to the number of bytes of garbage that is always tolerated, so that a test can change it.
+// Slack returns a pointer to the number of bytes of garbage that is always tolerated, so that a
+// test can change it.
 func (h TestHooks) Slack() *int64 { return &h.x.sizes.slack }
 
 // SetSegmentBytes sets the size at which a segment of the history ends, and a new one begins.
 func (h TestHooks) SetSegmentBytes(n int) { h.x.sizes.segmentBytes = n }
 
-// PretendFull makes the cache appear full, so that the next Write evicts the keys that have not been used recently.
+// PretendFull makes the cache appear full, so that the next Write evicts the keys that have not
+// been used recently.
 func (h TestHooks) PretendFull() {
 	h.x.mu.Lock()
 	defer h.x.mu.Unlock()
 	h.x.mu.young.bytes = h.x.mu.limit
 }
 
-// TakeCacheOf makes the index use the cached keys of another index. tools/mutate uses it to inject that bug.
+// TakeCacheOf makes the index use the cached keys of another index. tools/mutate uses it to inject
+// that bug.
 func (h TestHooks) TakeCacheOf(other *Index) { h.x.mu.memory = other.mu.memory }
 
-// CacheRead caches a version as if a reader had loaded it from disk. rotations is TestStats.Rotations at the time when that
-// read began.
+// CacheRead caches a version as if a reader had loaded it from disk. rotations is
+// TestStats.Rotations at the time when that read began.
 func (h TestHooks) CacheRead(key string, v *row.Version, value []byte, rotations int) {
 	h.x.read(key, v, value, rotations)
 }
@@ -112,12 +117,14 @@ func (h TestHooks) WritingRows() bool {
 	return false
 }
 
-// Settle runs only the first step of Index.Remove, which counts the changes that compacting the history has made obsolete.
+// Settle runs only the first step of Index.Remove, which counts the changes that compacting the
+// history has made obsolete.
 func (h TestHooks) Settle(ctx context.Context, compacted uint64) error {
 	return h.x.settle(ctx, compacted)
 }
 
-// DropSegments runs only the step of Index.Remove that deletes the segments whose changes are all obsolete.
+// DropSegments runs only the step of Index.Remove that deletes the segments whose changes are all
+// obsolete.
 func (h TestHooks) DropSegments() (watermark uint64, err error) { return h.x.dropSegments() }
 
 // SegmentRowForTest returns the stored encoding of a segment with these counters.

@@ -14,18 +14,19 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// This file merges consecutive sorted runs into one, and drops their obsolete changes. A merge of a single run only drops
-// those.
+// This file merges consecutive sorted runs into one, and drops their obsolete changes. A merge of a
+// single run only drops those.
 //
-// A merge can copy many gigabytes. So it goes through the keys in steps, stores its progress with each batch, and frees the
-// files of the input runs as it goes. At most one merge is in progress at a time.
+// A merge can copy many gigabytes. So it goes through the keys in steps, stores its progress with
+// each batch, and frees the files of the input runs as it goes. At most one merge is in progress at
+// a time.
 //
-// A merge frees what it has copied whenever that reaches 16 MiB times the number of input runs. So it needs at most about
-// 700 MB, however large the runs are. It leaves out a change only if the index has a later one, and never more changes than
-// the segments have counted as obsolete.
+// A merge frees what it has copied whenever that reaches 16 MiB times the number of input runs. So
+// it needs at most about 700 MB, however large the runs are. It leaves out a change only if the
+// index has a later one, and never more changes than the segments have counted as obsolete.
 
-// mergeProgress is the position and the counters of the merge of sorted runs that is in progress. It is stored, so that the
-// merge resumes after a restart.
+// mergeProgress is the position and the counters of the merge of sorted runs that is in progress.
+// It is stored, so that the merge resumes after a restart.
 type mergeProgress struct {
 	nextKey string  // the user keys below this one have been handled
 	kept    segment // counts the changes that have been copied
@@ -59,8 +60,8 @@ func decodeMergeProgress(b []byte) (mergeProgress, error) {
 
 func (x *Index) merging() bool { return x.layout.Load().Merge.ID != row.InPlace }
 
-// beginMerge starts a merge of the sorted runs of consecutive segments. It combines the segments into one, and adds an
-// empty output run to the layout.
+// beginMerge starts a merge of the sorted runs of consecutive segments. It combines the segments
+// into one, and adds an empty output run to the layout.
 func (x *Index) beginMerge(pieces []piece) error {
 	return x.change(func(b *pebble.Batch) error {
 		at := x.mu.segments.at(pieces[0].first)
@@ -71,8 +72,8 @@ func (x *Index) beginMerge(pieces []piece) error {
 				return err
 			}
 		}
-		// Save the Bloom filter again, because updating an older one would make Open read the whole new run; see
-		// addKeysChangedAfter.
+		// Save the Bloom filter again, because updating an older one would make Open read the whole
+		// new run; see addKeysChangedAfter.
 		x.mu.census.filterReplaced = x.mu.census.filterReplaced || whole.changes > x.sizes.maxUnsavedChanges(x.mu.census.savedKeys)
 		x.mu.segments = slices.Delete(x.mu.segments, at+1, at+len(pieces))
 
@@ -83,7 +84,8 @@ func (x *Index) beginMerge(pieces []piece) error {
 	})
 }
 
-// finishMerge continues the merge in progress, if any, until it is complete or *steps is 0. Each step decrements *steps.
+// finishMerge continues the merge in progress, if any, until it is complete or *steps is 0. Each
+// step decrements *steps.
 func (x *Index) finishMerge(pace *pacer, steps *int) error {
 	for ; x.merging() && *steps > 0; *steps-- {
 		room := x.room()
@@ -98,8 +100,8 @@ func (x *Index) finishMerge(pace *pacer, steps *int) error {
 	return nil
 }
 
-// spaceForMerge returns the least free disk space that a merge needs if it has left bytes to copy. It needs all of that if a
-// snapshot or a checkpoint keeps its input files from being deleted.
+// spaceForMerge returns the least free disk space that a merge needs if it has left bytes to copy.
+// It needs all of that if a snapshot or a checkpoint keeps its input files from being deleted.
 func spaceForMerge(room Room, left int64) int64 {
 	if room.held() {
 		return left
@@ -107,8 +109,8 @@ func spaceForMerge(room Room, left int64) int64 {
 	return min(left, maxCopyBytes)
 }
 
-// mergeStep copies the next part of the merge in progress. It uses up to half of the budget of disk space, and leaves the
-// rest for the Pebble compactions that free the input files.
+// mergeStep copies the next part of the merge in progress. It uses up to half of the budget of disk
+// space, and leaves the rest for the Pebble compactions that free the input files.
 func (x *Index) mergeStep(pace *pacer, budget int64) error {
 	l := x.layout.Load()
 	p, watermark := x.pieceAt(l.Merge.First)
@@ -125,15 +127,16 @@ func (x *Index) mergeStep(pace *pacer, budget int64) error {
 	return nil
 }
 
-// copyRuns copies the next size bytes of changes from the input runs, old, to the merge's output run. It returns true if no
-// changes are left.
+// copyRuns copies the next size bytes of changes from the input runs, old, to the merge's output
+// run. It returns true if no changes are left.
 func (x *Index) copyRuns(pace *pacer, p *piece, old []row.Run, watermark uint64, size int) (done bool, err error) {
 	in, err := newMergingIter(x.db, old, x.merge.nextKey)
 	defer func() { err = errors.Join(err, in.close()) }()
 	if err != nil {
 		return false, err
 	}
-	// Checking whether each change is obsolete costs as much as copying it, which a little garbage is not worth.
+	// Checking whether each change is obsolete costs as much as copying it, which a little garbage
+	// is not worth.
 	dropsObsolete := len(old) == 1 || p.gone > p.changes/16
 	m := x.merge
 	into := x.layout.Load().Merge.ID
@@ -148,7 +151,8 @@ func (x *Index) copyRuns(pace *pacer, p *piece, old []row.Run, watermark uint64,
 		return b.Set(row.MergeKey, m.append(nil), nil)
 	}
 	for until := m.held + size; len(in.cursors) > 0 && m.held < until; {
-		// Only the newest change to a key can still be needed, because the history has been compacted past all of them.
+		// Only the newest change to a key can still be needed, because the history has been
+		// compacted past all of them.
 		key = append(key[:0], in.first().key...)
 		for in.nextHasSameKey() {
 			m.dropped, m.held = m.dropped+1, m.held+len(key)+len(in.first().row)
@@ -184,8 +188,8 @@ func (x *Index) copyRuns(pace *pacer, p *piece, old []row.Run, watermark uint64,
 	return len(in.cursors) == 0, w.flush()
 }
 
-// release frees the part of a merge's input that has been copied. It directs readers to the output run for those keys, and
-// deletes them from the input runs, old.
+// release frees the part of a merge's input that has been copied. It directs readers to the output
+// run for those keys, and deletes them from the input runs, old.
 func (x *Index) release(pace *pacer, old []row.Run) error {
 	l, held := *x.layout.Load(), x.merge.held
 	var spans [][2][]byte
@@ -205,10 +209,11 @@ func (x *Index) release(pace *pacer, old []row.Run) error {
 	return x.free(pace.ctx, int64(held), spans...)
 }
 
-// endMerge completes a merge: it replaces the input runs of the segment p by the output run, and frees their files.
+// endMerge completes a merge: it replaces the input runs of the segment p by the output run, and
+// frees their files.
 func (x *Index) endMerge(pace *pacer, p *piece, old []row.Run) error {
-	// The output run still contains obsolete changes if the merge did not check for them, or if they became obsolete after
-	// they were copied.
+	// The output run still contains obsolete changes if the merge did not check for them, or if
+	// they became obsolete after they were copied.
 	s, needed := x.merge.kept, p.changes-p.gone
 	found := s.changes
 	s.first = p.first
@@ -234,8 +239,8 @@ func (x *Index) endMerge(pace *pacer, p *piece, old []row.Run) error {
 	return x.free(pace.ctx, int64(x.merge.held), spans...)
 }
 
-// mergingIter iterates over several sorted runs in the order of their user keys. It returns the changes to one key from the
-// oldest to the newest.
+// mergingIter iterates over several sorted runs in the order of their user keys. It returns the
+// changes to one key from the oldest to the newest.
 type mergingIter struct {
 	cursors []*runCursor // one for each run that is not exhausted, sorted so that the next row is last
 	all     []*pebble.Iterator
@@ -248,8 +253,8 @@ type runCursor struct {
 	key, row, change []byte
 }
 
-// newMergingIter returns an iterator over the runs that begins at the user key from. The caller must close the result, also
-// after an error.
+// newMergingIter returns an iterator over the runs that begins at the user key from. The caller
+// must close the result, also after an error.
 func newMergingIter(r pebble.Reader, runs []row.Run, from string) (in mergingIter, err error) {
 	for _, run := range runs {
 		_, upper := run.ID.Bounds()
@@ -283,7 +288,8 @@ func (in *mergingIter) insert(h *runCursor, valid bool) (err error) {
 
 func (in *mergingIter) first() *runCursor { return in.cursors[len(in.cursors)-1] }
 
-// nextHasSameKey reports whether the row after the current one has the same user key, and so is a newer version of it.
+// nextHasSameKey reports whether the row after the current one has the same user key, and so is a
+// newer version of it.
 func (in *mergingIter) nextHasSameKey() bool {
 	return len(in.cursors) > 1 && bytes.Equal(in.cursors[len(in.cursors)-2].key, in.first().key)
 }

@@ -13,15 +13,15 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// This file moves the changes of a segment from revision order into sorted runs, and keeps the list of runs (the layout)
-// consistent with the segments.
+// This file moves the changes of a segment from revision order into sorted runs, and keeps the list
+// of runs (the layout) consistent with the segments.
 
-// move copies the live changes of a segment from revision order into new runs that are sorted by user key, and frees the
-// segment's old files. watermark is the GC watermark.
+// move copies the live changes of a segment from revision order into new runs that are sorted by
+// user key, and frees the segment's old files. watermark is the GC watermark.
 //
-// A single final batch adds the runs to the layout and deletes the old rows. It is committed after the rows of the runs,
-// and batches become durable in order. If move is interrupted before that batch, it leaves runs that the layout does not
-// list, which garbage collection deletes.
+// A single final batch adds the runs to the layout and deletes the old rows. It is committed after
+// the rows of the runs, and batches become durable in order. If move is interrupted before that
+// batch, it leaves runs that the layout does not list, which garbage collection deletes.
 func (x *Index) move(pace *pacer, p *piece, watermark uint64) error {
 	obsolete, _, err := x.findObsolete(pace.ctx, p, watermark)
 	if err != nil {
@@ -70,7 +70,8 @@ func (x *Index) move(pace *pacer, p *piece, watermark uint64) error {
 	return x.free(pace.ctx, p.size(), [2][]byte{lower, upper})
 }
 
-// runBuilder buffers changes that arrive in revision order, and writes them as runs that are sorted by user key.
+// runBuilder buffers changes that arrive in revision order, and writes them as runs that are sorted
+// by user key.
 type runBuilder struct {
 	x    *Index
 	pace *pacer
@@ -126,15 +127,15 @@ func (s *runBuilder) end(next uint64) error {
 	return w.flush()
 }
 
-// setLayout makes l the current list of sorted runs, and adds its stored form to b. It must be called from the callback of
-// Index.change.
+// setLayout makes l the current list of sorted runs, and adds its stored form to b. It must be
+// called from the callback of Index.change.
 func (x *Index) setLayout(b *pebble.Batch, l *row.Layout) error {
 	x.layout.Store(l)
 	return b.Set(row.LayoutKey, l.Append(nil), nil)
 }
 
-// replaceRuns replaces the sorted runs of the segment p by runs in the layout, and adds the deletion of the old runs to b.
-// It must be called from the callback of Index.change.
+// replaceRuns replaces the sorted runs of the segment p by runs in the layout, and adds the
+// deletion of the old runs to b. It must be called from the callback of Index.change.
 func (x *Index) replaceRuns(b *pebble.Batch, p *piece, runs ...row.Run) error {
 	before := x.layout.Load()
 	after := before.Replace(p.first, p.next, runs...)
@@ -156,8 +157,9 @@ func (x *Index) replaceRuns(b *pebble.Batch, p *piece, runs ...row.Run) error {
 	return x.setLayout(b, after)
 }
 
-// loadRuns loads the list of sorted runs, and the progress of an unfinished merge. It checks the list against the segments,
-// which must be loaded already, because garbage collection deletes any run that is not listed.
+// loadRuns loads the list of sorted runs, and the progress of an unfinished merge. It checks the
+// list against the segments, which must be loaded already, because garbage collection deletes any
+// run that is not listed.
 func (x *Index) loadRuns() error {
 	l, err := row.ReadLayout(x.db)
 	if err != nil {

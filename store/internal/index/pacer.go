@@ -8,8 +8,8 @@ import (
 	"github.com/replkv/replkv/internal/base/wait"
 )
 
-// pacer limits a background loop to a fraction of one processor, by sleeping. If background work occupies all processors,
-// Go runs the application's goroutines only every 10 ms.
+// pacer limits a background loop to a fraction of one processor, by sleeping. If background work
+// occupies all processors, Go runs the application's goroutines only every 10 ms.
 type pacer struct {
 	ctx   context.Context
 	began time.Time
@@ -22,10 +22,12 @@ func newPacer(ctx context.Context) *pacer { return &pacer{ctx, time.Now(), 2} }
 // unpaced returns a pacer that never sleeps, for work that must keep up with the writes.
 func unpaced(ctx context.Context) *pacer { return &pacer{ctx: ctx} }
 
-// rest sleeps if the loop has worked for at least a millisecond. Once the context is done, it returns the context's cause.
+// rest sleeps if the loop has worked for at least a millisecond. Once the context is done, it
+// returns the context's cause.
 func (p *pacer) rest() error {
 	if worked := time.Since(p.began); worked >= time.Millisecond && p.ratio > 0 && !busy.Now() {
-		// Do not sleep while the process is overloaded, because Go's scheduler then shares out the processors.
+		// Do not sleep while the process is overloaded, because Go's scheduler then shares out the
+		// processors.
 		wait.Pause(p.ctx, nil, time.Duration(p.ratio*float64(min(worked, 50*time.Millisecond))))
 		p.began = time.Now()
 	}

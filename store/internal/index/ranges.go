@@ -10,12 +10,13 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// This file keeps the order of the keys in ranges that have been scanned. fill.go adds such ranges, and cached_scan.go
-// reads them.
+// This file keeps the order of the keys in ranges that have been scanned. fill.go adds such ranges,
+// and cached_scan.go reads them.
 
 // cachedRange is a range of user keys whose live keys all have records in memory.
 //
-// Invariant: keys lists exactly the live keys of the span, and no key in the span has been deleted after since.
+// Invariant: keys lists exactly the live keys of the span, and no key in the span has been deleted
+// after since.
 type cachedRange struct {
 	row.Span
 	since uint64
@@ -29,8 +30,9 @@ type reference struct {
 }
 
 const (
-	// rangeKeys is the most keys that a new range has, because creating or deleting a key moves the others. A range that
-	// grows to twice as many is dropped, so that one scan does not slow down a later import.
+	// rangeKeys is the most keys that a new range has, because creating or deleting a key moves the
+	// others. A range that grows to twice as many is dropped, so that one scan does not slow down a
+	// later import.
 	rangeKeys = 256
 	// mostAbsorbed is how many ranges are removed for a new one while the index is locked.
 	mostAbsorbed = 1024
@@ -41,8 +43,9 @@ const (
 // size returns about how much memory c takes, with the room that the garbage collector needs.
 func (c *cachedRange) size() int { return 2 * (112 + len(c.Lower) + len(c.Upper) + 12*cap(c.keys)) }
 
-// rangeSet holds the ranges of a generation, which are dropped with it. They refer to no older generation. They do not
-// overlap each other, but may overlap those of the other generation. The zero value is empty.
+// rangeSet holds the ranges of a generation, which are dropped with it. They refer to no older
+// generation. They do not overlap each other, but may overlap those of the other generation. The
+// zero value is empty.
 type rangeSet struct {
 	tree    *btreemap.BTreeMap[string, *cachedRange] // by the user key at which they begin
 	bytes   int
@@ -157,8 +160,8 @@ func (m *memory) charge(s *rangeSet) {
 	}
 }
 
-// addRange caches c, and merges it with the ranges that it touches. It does not keep c.keys. Unless c has been read
-// again, it evicts no range, and leaves room for those that have.
+// addRange caches c, and merges it with the ranges that it touches. It does not keep c.keys. Unless
+// c has been read again, it evicts no range, and leaves room for those that have.
 func (m *memory) addRange(c cachedRange, again bool) {
 	set := &m.young.ranges
 	if slices.ContainsFunc(c.keys, func(ref reference) bool { return ref.generation != m.young.number }) {

@@ -11,7 +11,8 @@ import (
 
 // This file tells a page that is read again from one that is read for the first time.
 
-// pageMark identifies a page by the lowest hash of its keys (MinHash). The more two pages overlap, the likelier they share it.
+// pageMark identifies a page by the lowest hash of its keys (MinHash). The more two pages overlap,
+// the likelier they share it.
 type pageMark struct {
 	hash uint64
 	pageStart
@@ -23,7 +24,8 @@ type pageStart struct {
 	before int32  // how many items precede the one with the lowest hash
 }
 
-// follows reports whether s lies further along than the start of an earlier page with the same lowest hash.
+// follows reports whether s lies further along than the start of an earlier page with the same
+// lowest hash.
 func (s pageStart) follows(earlier pageStart) bool {
 	return s.bound != earlier.bound && s.before < earlier.before
 }
@@ -49,8 +51,9 @@ func markOf(seed maphash.Seed, span row.Span, p Page, items []kv.Item) pageMark 
 	return mark
 }
 
-// recentPages remembers the pages that scans have read lately. It forgets them when they would fill one and a half
-// generations, which is what first reads get of an empty cache. A much longer loop would only evict itself and everything else.
+// recentPages remembers the pages that scans have read lately. It forgets them when they would fill
+// one and a half generations, which is what first reads get of an empty cache. A much longer loop
+// would only evict itself and everything else.
 type recentPages struct {
 	mu     sync.Mutex
 	starts map[uint64]pageStart // by pageMark.hash
@@ -58,13 +61,15 @@ type recentPages struct {
 }
 
 const (
-	// A page counts as at least leastPageBytes, and mostRecentPages are kept, so that their marks take little memory.
+	// A page counts as at least leastPageBytes, and mostRecentPages are kept, so that their marks
+	// take little memory.
 	leastPageBytes  = 1 << 10
 	mostRecentPages = 64 << 10
 )
 
-// note records a page that would take so many bytes of the memory, and reports whether it is read again. A page that begins
-// within an earlier one is not, because the pages of an export may overlap. limit is the size of a generation.
+// note records a page that would take so many bytes of the memory, and reports whether it is read
+// again. A page that begins within an earlier one is not, because the pages of an export may
+// overlap. limit is the size of a generation.
 func (r *recentPages) note(mark pageMark, bytes, limit int) (again bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

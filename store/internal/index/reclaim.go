@@ -15,8 +15,8 @@ import (
 
 // This file returns the space of garbage to the file system. garbage.go decides which garbage.
 
-// Reclaim frees disk space until at most 1/part of the state is garbage. If part is 0, it removes all compacted
-// history, and also waits for the files to be deleted.
+// Reclaim frees disk space until at most 1/part of the state is garbage. If part is 0, it removes
+// all compacted history, and also waits for the files to be deleted.
 func (x *Index) Reclaim(ctx context.Context, part int) error {
 	if part == 0 {
 		return x.reclaimAll(ctx)
@@ -73,13 +73,14 @@ func (x *Index) Sweep(ctx context.Context) error {
 	return skipped
 }
 
-// Collect takes steps until at most 1/UsualPart of the state is garbage. It leaves most of a long merge to later calls, so that
-// history is removed meanwhile.
+// Collect takes steps until at most 1/UsualPart of the state is garbage. It leaves most of a long
+// merge to later calls, so that history is removed meanwhile.
 func (x *Index) Collect(ctx context.Context) error {
 	return exceptNoRoom(x.collect(ctx, UsualPart, 16), new(error)) // the next round tries again
 }
 
-// collect takes steps until at most 1/part of the state is garbage, or the rest would take more than mergeSteps steps of a merge.
+// collect takes steps until at most 1/part of the state is garbage, or the rest would take more
+// than mergeSteps steps of a merge.
 func (x *Index) collect(ctx context.Context, part, mergeSteps int) error {
 	if l := x.layout.Load(); part > UsualPart && x.merging() && x.merge.held > 0 && !x.room().held() { // the merge may be waiting for room
 		if err := x.release(unpaced(ctx), l.Within(l.Merge.First, l.Merge.Next)); err != nil {
@@ -120,8 +121,8 @@ func (x *Index) collect(ctx context.Context, part, mergeSteps int) error {
 // mostUnflushed is two memtables of the largest default size.
 const mostUnflushed = 64 << 20
 
-// replace copies the needed changes of a segment, and frees its old files. So the free space that collect needs does not
-// grow with the state. See finishMerge for steps.
+// replace copies the needed changes of a segment, and frees its old files. So the free space that
+// collect needs does not grow with the state. See finishMerge for steps.
 func (x *Index) replace(ctx context.Context, p *piece, edge uint64, steps *int) error {
 	if p.moved {
 		return x.replaceRun(unpaced(ctx), p, steps)
@@ -152,8 +153,8 @@ func (x *Index) replace(ctx context.Context, p *piece, edge uint64, steps *int) 
 	return Postponed(x.eng.Compact(ctx, from, to))
 }
 
-// measureIfTight measures p, unless it would fit into the budget even if its garbage were tiny. The estimate of p.live is far too
-// low if many of the changes that are gone are deletions.
+// measureIfTight measures p, unless it would fit into the budget even if its garbage were tiny. The
+// estimate of p.live is far too low if many of the changes that are gone are deletions.
 func (x *Index) measureIfTight(ctx context.Context, p *piece, edge uint64, budget int64) error {
 	if p.gone == p.measured.gone || p.size()-p.measured.bytes < budget {
 		return nil
@@ -163,8 +164,9 @@ func (x *Index) measureIfTight(ctx context.Context, p *piece, edge uint64, budge
 	return err
 }
 
-// mayRewrite applies the rule for room to a piece in place. Segments count bytes before compression, so it looks at the
-// piece's own files before it refuses. tombstoneBytes is what the deletion of its obsolete changes writes, as far as known.
+// mayRewrite applies the rule for room to a piece in place. Segments count bytes before
+// compression, so it looks at the piece's own files before it refuses. tombstoneBytes is what the
+// deletion of its obsolete changes writes, as far as known.
 func (x *Index) mayRewrite(room Room, p *piece, tombstoneBytes int64) error {
 	need := p.live() + tombstoneBytes
 	if p.gone < p.changes {
@@ -210,7 +212,8 @@ func (x *Index) gather(ctx context.Context, first, next uint64) error {
 	return err
 }
 
-// free returns the space of ranges of rows that have just been deleted. If their size is small, it leaves that to the collector.
+// free returns the space of ranges of rows that have just been deleted. If their size is small, it
+// leaves that to the collector.
 func (x *Index) free(ctx context.Context, size int64, spans ...[2][]byte) error {
 	if size < 1<<20 {
 		x.dropped += size
@@ -224,7 +227,8 @@ func (x *Index) free(ctx context.Context, size int64, spans ...[2][]byte) error 
 	return nil
 }
 
-// compactRemoved makes Pebble drop the rows that have been deleted or overwritten, and the runs that the layout does not list.
+// compactRemoved makes Pebble drop the rows that have been deleted or overwritten, and the runs
+// that the layout does not list.
 func (x *Index) compactRemoved(ctx context.Context) error {
 	if err := x.eng.Flush(); err != nil {
 		return err
@@ -253,7 +257,8 @@ func (x *Index) compactRemoved(ctx context.Context) error {
 	return nil
 }
 
-// FlushDue reports whether enough rows have been removed to be worth a flush. Pebble frees their space only after one.
+// FlushDue reports whether enough rows have been removed to be worth a flush. Pebble frees their
+// space only after one.
 func (x *Index) FlushDue() bool { return x.dropped > x.sizes.slack/4 }
 
 // FlushRemoved flushes the engine, which ends FlushDue.
@@ -262,8 +267,8 @@ func (x *Index) FlushRemoved() error {
 	return x.eng.Flush()
 }
 
-// ErrPostponed marks an error that does not stop the store, such as a compaction that finds no space. The
-// engine reports the serious errors of compactions itself.
+// ErrPostponed marks an error that does not stop the store, such as a compaction that finds no
+// space. The engine reports the serious errors of compactions itself.
 var ErrPostponed = errors.New("state: compact")
 
 // Postponed wraps err in ErrPostponed, unless it is nil or kv.ErrClosed.

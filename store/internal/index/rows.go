@@ -13,12 +13,14 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// This file writes index rows, which map each user key to its newest version. They are written in batches, so a changed key
-// first waits in memory. The file also hands those waiting keys to range scans.
+// This file writes index rows, which map each user key to its newest version. They are written in
+// batches, so a changed key first waits in memory. The file also hands those waiting keys to range
+// scans.
 //
 // A sorted batch takes a fifth of the time that single rows in random order would take.
 
-// Backlog indicates how urgent it is to write the index rows of the changed keys that are waiting in memory.
+// Backlog indicates how urgent it is to write the index rows of the changed keys that are waiting
+// in memory.
 type Backlog int
 
 const (
@@ -51,25 +53,28 @@ const (
 	replayAllowed  = 16 << 20 // how much recovery work is always accepted; it takes about 50 ms
 )
 
-// behind reports whether recovering the index after a crash would cost too much, compared with writing the index rows of
-// the n waiting keys now. The limit is highest at sizes.maxWaitingKeys keys, where recovery takes about a second.
+// behind reports whether recovering the index after a crash would cost too much, compared with
+// writing the index rows of the n waiting keys now. The limit is highest at sizes.maxWaitingKeys
+// keys, where recovery takes about a second.
 func behind(replay int64, n int) bool { return replay > replayAllowed+replayPerRow*int64(n) }
 
-// These are the costs that searchedTooLong compares, in units of checking whether a key is in a range.
+// These are the costs that searchedTooLong compares, in units of checking whether a key is in a
+// range.
 const (
 	costOfMerging = 8        // to copy and sort a waiting key that is in a scan's range
 	costOfRow     = 16       // to write one index row
 	costOfWriting = 16 << 10 // the fixed cost of a write; it also keeps the rows of a hot key from piling up in Pebble
 )
 
-// searchedTooLong reports whether range scans have spent more time searching the n keys that wait in memory than writing
-// their index rows would take.
+// searchedTooLong reports whether range scans have spent more time searching the n keys that wait
+// in memory than writing their index rows would take.
 func (x *Index) searchedTooLong(n int) bool {
 	return x.searched.Load() > int64(costOfWriting+costOfRow*n)
 }
 
-// beginScan gives a range scan its Pebble iterator, and the changed keys in its range whose index rows have not been
-// written yet. If there are many such keys, it writes their rows instead. It writes no rows outside the range.
+// beginScan gives a range scan its Pebble iterator, and the changed keys in its range whose index
+// rows have not been written yet. If there are many such keys, it writes their rows instead. It
+// writes no rows outside the range.
 func (x *Index) beginScan(w *indexScan) error {
 	x.writing.RLock()
 	ok, err := x.beginScanLocked(w, x.sizes.maxKeysFromMemory)
@@ -92,8 +97,8 @@ func (x *Index) beginScan(w *indexScan) error {
 	return err
 }
 
-// beginScanLocked does the work of beginScan. It returns false if more than most keys in the range are waiting for their
-// index rows.
+// beginScanLocked does the work of beginScan. It returns false if more than most keys in the range
+// are waiting for their index rows.
 func (x *Index) beginScanLocked(w *indexScan, most int) (ok bool, err error) {
 	if x.eng.HasFailed() {
 		// A failed write may have lost index rows that are no longer marked as waiting.
@@ -116,8 +121,8 @@ func (x *Index) beginScanLocked(w *indexScan, most int) (ok bool, err error) {
 	return true, row.AsCorrupt(err)
 }
 
-// waitingKeys returns the changed keys in s whose index rows have not been written. ok is false if there are more than
-// most.
+// waitingKeys returns the changed keys in s whose index rows have not been written. ok is false if
+// there are more than most.
 func (m *memory) waitingKeys(s row.Span, most int) (keys []row.KeyVersion, ok bool, err error) {
 	var copies []byte
 	for _, p := range m.changed {
@@ -135,12 +140,12 @@ func (m *memory) waitingKeys(s row.Span, most int) (keys []row.KeyVersion, ok bo
 	return keys, true, nil
 }
 
-// Write writes the index rows of all changed keys, and the counters of all changed segments. If the cache is full, it
-// evicts the keys that have not been used recently.
+// Write writes the index rows of all changed keys, and the counters of all changed segments. If the
+// cache is full, it evicts the keys that have not been used recently.
 func (x *Index) Write() error { return x.writeThen(false, func() {}) }
 
-// writeThen is like Write, but first ends the newest segment if end is true. It calls done with x.writing held, at a moment
-// when it has left no key waiting for its index row.
+// writeThen is like Write, but first ends the newest segment if end is true. It calls done with
+// x.writing held, at a moment when it has left no key waiting for its index row.
 func (x *Index) writeThen(end bool, done func()) error {
 	for { // the lock is released after each step, so that range scans can begin
 		x.writing.Lock()
@@ -155,8 +160,8 @@ func (x *Index) writeThen(end bool, done func()) error {
 	}
 }
 
-// writeStep writes up to sizes.rowsPerWrite index rows. The last step also writes the segments. The caller must hold
-// x.writing.
+// writeStep writes up to sizes.rowsPerWrite index rows. The last step also writes the segments. The
+// caller must hold x.writing.
 func (x *Index) writeStep(end bool) (more bool, err error) {
 	if x.eng.HasFailed() {
 		// An earlier call may have unmarked waiting keys, and then failed to write their rows.
@@ -168,17 +173,19 @@ func (x *Index) writeStep(end bool) (more bool, err error) {
 		x.mu.Unlock()
 		return true, x.writeRows(rows)
 	}
-	// x.mu stays locked, so that st, the last index rows and the segments all describe the same revision.
+	// x.mu stays locked, so that st, the last index rows and the segments all describe the same
+	// revision.
 	st := x.mu.state
 	if end {
 		x.mu.segments.begin(uint64(st.Revision) + 1)
 	}
 	x.searched.Store(0)
 	x.mu.replay = 0
-	// A deleted key stays in the cache after its history has been garbage-collected. Without this limit, a queue would fill
-	// the cache with such keys.
+	// A deleted key stays in the cache after its history has been garbage-collected. Without this
+	// limit, a queue would fill the cache with such keys.
 	mostKeys := x.sizes.rowsPerWrite + 2*x.mu.segments.needed()
-	// Evicting the old generation is safe, because an earlier call has written the index rows of all its keys.
+	// Evicting the old generation is safe, because an earlier call has written the index rows of
+	// all its keys.
 	unused := x.mu.tidy(mostKeys)
 	segments := x.mu.segments.take()
 	x.mu.Unlock()
@@ -196,8 +203,9 @@ func (x *Index) writeStep(end bool) (more bool, err error) {
 			return false, err
 		}
 	}
-	// Store the revision, so that loading the index has to search only the later changes for keys without an index row. It
-	// is committed together with the segments, which have counted the changes up to the same revision.
+	// Store the revision, so that loading the index has to search only the later changes for keys
+	// without an index row. It is committed together with the segments, which have counted the
+	// changes up to the same revision.
 	if err := last.Set(row.IndexedKey, binary.BigEndian.AppendUint64(nil, uint64(st.Revision)), nil); err != nil {
 		return false, err
 	}
@@ -208,9 +216,10 @@ func (x *Index) writeStep(end bool) (more bool, err error) {
 	return false, nil
 }
 
-// takeRows encodes the index rows of up to sizes.rowsPerWrite waiting keys in s, and unmarks those keys. The rows are valid
-// until the next call. It searches backwards from position end of memory.changed, and returns where to continue. The caller
-// must hold x.writing and x.mu, and must write the rows.
+// takeRows encodes the index rows of up to sizes.rowsPerWrite waiting keys in s, and unmarks those
+// keys. The rows are valid until the next call. It searches backwards from position end of
+// memory.changed, and returns where to continue. The caller must hold x.writing and x.mu, and must
+// write the rows.
 func (x *Index) takeRows(s row.Span, end int) (_ []keyRow, left int) {
 	rows := x.rows[:0]
 	values := x.values[:0]
@@ -238,7 +247,8 @@ func (x *Index) takeRows(s row.Span, end int) (_ []keyRow, left int) {
 	return rows, end
 }
 
-// writeRows sorts index rows and writes them to Pebble in small batches. The caller must hold x.writing.
+// writeRows sorts index rows and writes them to Pebble in small batches. The caller must hold
+// x.writing.
 func (x *Index) writeRows(rows []keyRow) error {
 	slices.SortFunc(rows, func(a, b keyRow) int { return bytes.Compare(a.key, b.key) })
 	for part := range slices.Chunk(rows, x.sizes.step) {

@@ -14,15 +14,15 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// This file estimates how much of a segment is garbage. It picks random bytes of the segment, and checks whether the
-// changes that they belong to are obsolete.
+// This file estimates how much of a segment is garbage. It picks random bytes of the segment, and
+// checks whether the changes that they belong to are obsolete.
 
-// samplesPerSegment is how many random bytes of a segment are checked to estimate its garbage. The error is then about 3%
-// of the segment's size, whatever that size is.
+// samplesPerSegment is how many random bytes of a segment are checked to estimate its garbage. The
+// error is then about 3% of the segment's size, whatever that size is.
 const samplesPerSegment = 256
 
-// measure estimates by sampling how many bytes of the segment p are obsolete, and records the result in the segment. It
-// reads no values.
+// measure estimates by sampling how many bytes of the segment p are obsolete, and records the
+// result in the segment. It reads no values.
 func (x *Index) measure(ctx context.Context, p *piece, watermark uint64) error {
 	found, measure := p.segment, x.measureRuns
 	if !p.moved {
@@ -40,8 +40,9 @@ func (x *Index) measure(ctx context.Context, p *piece, watermark uint64) error {
 	return nil
 }
 
-// measureUnmoved returns the fraction of obsolete bytes in a segment that is in revision order, and recounts its changes in
-// found. It divides the segment into equal parts, and samples one random byte in each.
+// measureUnmoved returns the fraction of obsolete bytes in a segment that is in revision order, and
+// recounts its changes in found. It divides the segment into equal parts, and samples one random
+// byte in each.
 func (x *Index) measureUnmoved(pace *pacer, p *piece, found *segment, watermark uint64) (_ float64, err error) {
 	sizeOf := func(k []byte, it *pebble.Iterator) int {
 		value := it.LazyValue()
@@ -84,9 +85,9 @@ func (x *Index) measureUnmoved(pace *pacer, p *piece, found *segment, watermark 
 	return float64(dead) / samplesPerSegment, err
 }
 
-// sampleRow decides whether a change is one of the samples from which its sorted run's garbage is later estimated, and
-// returns the row that records the sample. A run can be too large to read, so its samples are chosen while it is written.
-// total is the run's expected size.
+// sampleRow decides whether a change is one of the samples from which its sorted run's garbage is
+// later estimated, and returns the row that records the sample. A run can be too large to read, so
+// its samples are chosen while it is written. total is the run's expected size.
 func sampleRow(run row.RunID, total int64, rev uint64, key []byte, size int) (_ keyRow, chosen bool) {
 	stride, weight := uint64(total/samplesPerSegment), uint64(size+rowBytes)
 	if draw, _ := bits.Mul64((filterHash(key)+rev)*0x9e3779b97f4a7c15, stride); draw >= weight {
@@ -95,8 +96,8 @@ func sampleRow(run row.RunID, total int64, rev uint64, key []byte, size int) (_ 
 	return keyRow{run.SampleKey(key), binary.AppendUvarint(binary.AppendUvarint(nil, rev), max(stride, weight))}, true
 }
 
-// measureRuns returns the fraction of obsolete bytes in a segment that has been moved into sorted runs, from the samples
-// stored with them.
+// measureRuns returns the fraction of obsolete bytes in a segment that has been moved into sorted
+// runs, from the samples stored with them.
 func (x *Index) measureRuns(pace *pacer, p *piece, _ *segment, watermark uint64) (_ float64, err error) {
 	all, dead := 0.0, 0.0
 	for _, run := range x.layout.Load().Within(p.first, p.next) {

@@ -9,12 +9,13 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// maxUnsavedChanges returns after how many changes a Bloom filter of so many keys is saved again. At that limit, reading
-// the newer changes takes a start about as long as reading the saved filter, and saving costs a few bytes for each change.
+// maxUnsavedChanges returns after how many changes a Bloom filter of so many keys is saved again.
+// At that limit, reading the newer changes takes a start about as long as reading the saved filter,
+// and saving costs a few bytes for each change.
 func (z *sizes) maxUnsavedChanges(keys int) int { return max(8*z.maxWaitingKeys, keys/8) }
 
-// MemoDue reports whether the Bloom filter of all keys should be saved to disk. With few keys it never is, because
-// rebuilding the filter is quick enough.
+// MemoDue reports whether the Bloom filter of all keys should be saved to disk. With few keys it
+// never is, because rebuilding the filter is quick enough.
 func (x *Index) MemoDue() bool {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
@@ -23,8 +24,9 @@ func (x *Index) MemoDue() bool {
 	return c.filter != nil && max(keys, c.savedKeys) >= x.sizes.maxWaitingKeys && (c.filterReplaced || c.unsaved >= x.sizes.maxUnsavedChanges(keys))
 }
 
-// AppendSavedFilter appends an encoding of the Bloom filter to b, and of the cached empty key ranges if gaps is true. ok is
-// false if there is no filter. It must not run concurrently with Survey.
+// AppendSavedFilter appends an encoding of the Bloom filter to b, and of the cached empty key
+// ranges if gaps is true. ok is false if there is no filter. It must not run concurrently with
+// Survey.
 func (x *Index) AppendSavedFilter(b []byte, gaps bool) (_ []byte, ok bool) {
 	x.mu.Lock()
 	c, rev := &x.mu.census, x.mu.state.Revision
@@ -48,9 +50,10 @@ func (x *Index) AppendSavedFilter(b []byte, gaps bool) (_ []byte, ok bool) {
 // MaxSavedFilterBytes returns the approximate upper limit of what AppendSavedFilter appends.
 func (x *Index) MaxSavedFilterBytes() int { return x.sizes.filter + x.sizes.gaps }
 
-// LoadSavedFilter restores the Bloom filter that AppendSavedFilter has encoded for this state or an earlier one, and the
-// empty key ranges if gaps is true. It must precede all other use of the index. It returns false if body is invalid, too
-// old or newer than the state, or if its filter is too large or much smaller than a rebuilt one would be.
+// LoadSavedFilter restores the Bloom filter that AppendSavedFilter has encoded for this state or an
+// earlier one, and the empty key ranges if gaps is true. It must precede all other use of the
+// index. It returns false if body is invalid, too old or newer than the state, or if its filter is
+// too large or much smaller than a rebuilt one would be.
 func (x *Index) LoadSavedFilter(body []byte, gaps bool) bool {
 	r := row.Reader{Rest: body}
 	rev := r.Uvarint()
@@ -72,12 +75,13 @@ func (x *Index) LoadSavedFilter(body []byte, gaps bool) bool {
 	return true
 }
 
-// errSavedFilterTooOld means that so many changes are newer than a saved Bloom filter that it is not worth updating.
+// errSavedFilterTooOld means that so many changes are newer than a saved Bloom filter that it is
+// not worth updating.
 var errSavedFilterTooOld = errors.New("too many changes follow the memo")
 
-// addKeysChangedAfter brings a loaded Bloom filter up to date, by adding the keys that have changed after revision rev.
-// That finds all of them, because a key with an index row either still has its newest change, or is listed as deleted. It
-// reads no value files.
+// addKeysChangedAfter brings a loaded Bloom filter up to date, by adding the keys that have changed
+// after revision rev. That finds all of them, because a key with an index row either still has its
+// newest change, or is listed as deleted. It reads no value files.
 func (x *Index) addKeysChangedAfter(c *census, rev uint64) (err error) {
 	most := 4 * x.sizes.maxUnsavedChanges(c.savedKeys) // allow more, because the filter is not saved while it is being rebuilt
 	spans := [][2][]byte{{row.NumberKey(row.SpaceChange, rev+1), {row.SpaceChange + 1}}, {row.NumberKey(row.SpaceDeleted, rev+1), {row.SpaceDeleted + 1}}}

@@ -12,24 +12,26 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// Course contains the options of a range scan over the index: its range of keys, its direction, and which deleted keys it
-// must return.
+// Course contains the options of a range scan over the index: its range of keys, its direction, and
+// which deleted keys it must return.
 type Course struct {
 	row.Span
 	Reverse bool
-	// After allows the scan to omit keys that were deleted at or before this revision. If it is 0, the scan visits every
-	// index row.
+	// After allows the scan to omit keys that were deleted at or before this revision. If it is 0,
+	// the scan visits every index row.
 	After uint64
-	// withDeleted makes the scan return deleted keys too, except in the cached empty ranges that it skips. So the caller
-	// can pause within a long series of deleted keys.
+	// withDeleted makes the scan return deleted keys too, except in the cached empty ranges that it
+	// skips. So the caller can pause within a long series of deleted keys.
 	withDeleted bool
-	// Stepped, if set, is called for each index row that the scan reads, even if its key is omitted.
+	// Stepped, if set, is called for each index row that the scan reads, even if its key is
+	// omitted.
 	Stepped func()
 }
 
-// Versions returns the keys in the range of c, in order, with their newest versions. Each key and version is valid only
-// until the next iteration, and must not be modified. A key that changes during the scan may appear with either version. If
-// an error occurs, Versions stores it in err and ends.
+// Versions returns the keys in the range of c, in order, with their newest versions. Each key and
+// version is valid only until the next iteration, and must not be modified. A key that changes
+// during the scan may appear with either version. If an error occurs, Versions stores it in err and
+// ends.
 func (s Source) Versions(c Course, err *error) iter.Seq2[[]byte, *row.Version] {
 	return func(yield func([]byte, *row.Version) bool) {
 		if c.Empty() {
@@ -44,8 +46,8 @@ func (s Source) Versions(c Course, err *error) iter.Seq2[[]byte, *row.Version] {
 	}
 }
 
-// Merge overlays newer versions, which are sorted by key, on the versions that the range scan walk yields. It ends if that
-// scan has stored an error in err.
+// Merge overlays newer versions, which are sorted by key, on the versions that the range scan walk
+// yields. It ends if that scan has stored an error in err.
 func Merge(walk iter.Seq2[[]byte, *row.Version], newer []row.KeyVersion, reverse bool, err *error) iter.Seq2[[]byte, *row.Version] {
 	if len(newer) == 0 {
 		return walk
@@ -77,8 +79,8 @@ func Merge(walk iter.Seq2[[]byte, *row.Version], newer []row.KeyVersion, reverse
 	}
 }
 
-// indexScan is the state of one range scan over the index rows. It skips the key ranges that are cached as empty (gaps),
-// and adds those that it finds to that cache.
+// indexScan is the state of one range scan over the index rows. It skips the key ranges that are
+// cached as empty (gaps), and adds those that it finds to that cache.
 type indexScan struct {
 	Source
 	Course
@@ -131,9 +133,9 @@ func (w *indexScan) rows(yield func([]byte, *row.Version) bool) {
 		if !w.visitRows(before, yield) {
 			return
 		}
-		// Extend the gap down to the scan's lower bound. That spares the next such scan a seek, and a block of deleted
-		// keys. Keys are rarely created before the head of a queue, but often after its tail, so a reverse scan does not do
-		// this.
+		// Extend the gap down to the scan's lower bound. That spares the next such scan a seek, and
+		// a block of deleted keys. Keys are rarely created before the head of a queue, but often
+		// after its tail, so a reverse scan does not do this.
 		if !w.Reverse && before.Lower == w.Lower && !before.Empty() && w.rowsSeen == seen && len(w.waiting) == 0 {
 			w.candidate.extend([]byte(before.Lower), []byte(before.Upper), 0, w.x.sizes.minGapSteps)
 		}
@@ -209,9 +211,9 @@ func keyBoundary(dst, row []byte, above bool) []byte {
 	return dst
 }
 
-// noteEmptyRange records that Pebble has found no row between two bounds. The range is added to the candidate for a gap
-// only if the iterator had to step over many tombstones in it. Other ranges are left out, so that appending to a queue does
-// not split its gap.
+// noteEmptyRange records that Pebble has found no row between two bounds. The range is added to the
+// candidate for a gap only if the iterator had to step over many tombstones in it. Other ranges are
+// left out, so that appending to a queue does not split its gap.
 func (w *indexScan) noteEmptyRange(from, to []byte) {
 	stats := w.it.Stats()
 	steps := stats.ForwardStepCount[pebble.InternalIterCall] + stats.ReverseStepCount[pebble.InternalIterCall]
@@ -221,8 +223,9 @@ func (w *indexScan) noteEmptyRange(from, to []byte) {
 	w.steps = steps
 }
 
-// skipGap advances the scan over inside, the part of the cached empty range g that lies in the scan's range. It still
-// yields the keys there that were deleted after Course.After. It returns false if the scan must end.
+// skipGap advances the scan over inside, the part of the cached empty range g that lies in the
+// scan's range. It still yields the keys there that were deleted after Course.After. It returns
+// false if the scan must end.
 func (w *indexScan) skipGap(g *gap, inside row.Span, yield func([]byte, *row.Version) bool) bool {
 	var keys []string
 	if g.lastChange > w.After {
@@ -254,8 +257,8 @@ func (w *indexScan) skipGap(g *gap, inside row.Span, yield func([]byte, *row.Ver
 	return true
 }
 
-// gapCandidate is the range of keys that a scan has passed since the last live key. It is cached as a gap if skipping it
-// would save enough work.
+// gapCandidate is the range of keys that a scan has passed since the last live key. It is cached as
+// a gap if skipping it would save enough work.
 type gapCandidate struct {
 	near, far   []byte // where it begins and ends, in the direction of the scan; empty if there is no candidate
 	lastChange  uint64
@@ -272,7 +275,8 @@ func (r *gapCandidate) extend(near, far []byte, since uint64, wasted int) {
 	r.wastedSteps += wasted
 }
 
-// finishCandidate ends the scan's current range without live keys, and caches it as a gap if that saves enough work.
+// finishCandidate ends the scan's current range without live keys, and caches it as a gap if that
+// saves enough work.
 func (w *indexScan) finishCandidate() {
 	r := w.candidate
 	w.candidate = gapCandidate{near: r.near[:0], far: r.far[:0]}
@@ -294,8 +298,9 @@ func (w *indexScan) finishCandidate() {
 	w.x.addGap(g, createdKeys, w.createdSince, 8*r.wastedSteps)
 }
 
-// addGap caches a key range as empty, except for createdKeys and the keys that have been created since the list node since.
-// It does nothing if more than most keys have been created, so that it never takes longer than scanning the range did.
+// addGap caches a key range as empty, except for createdKeys and the keys that have been created
+// since the list node since. It does nothing if more than most keys have been created, so that it
+// never takes longer than scanning the range did.
 func (x *Index) addGap(g gap, createdKeys []string, since *births, most int) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -316,8 +321,9 @@ func (x *Index) addGap(g gap, createdKeys []string, since *births, most int) {
 	x.shareMemoryLocked()
 }
 
-// recentDeletions are the keys in a scan's range that were deleted after Course.After. They are the only keys in a cached
-// empty range that the scan must visit. So a reader of a slightly older revision can skip such a range, too.
+// recentDeletions are the keys in a scan's range that were deleted after Course.After. They are the
+// only keys in a cached empty range that the scan must visit. So a reader of a slightly older
+// revision can skip such a range, too.
 type recentDeletions struct {
 	keys     []string // sorted
 	through  uint64   // keys is complete up to this revision
@@ -325,14 +331,15 @@ type recentDeletions struct {
 	tooMany  bool
 }
 
-// in returns the recently deleted keys in inside, which is a part of the gap g. ok is false if finding them would take
-// longer than scanning g.
+// in returns the recently deleted keys in inside, which is a part of the gap g. ok is false if
+// finding them would take longer than scanning g.
 func (d *recentDeletions) in(r pebble.Reader, inside row.Span, c Course, g *gap) (keys []string, ok bool, err error) {
 	if !d.tooMany && d.through < g.lastChange {
 		for k := range row.Keys(r, row.NumberKey(row.SpaceDeleted, max(d.through, c.After)+1), row.NumberKey(row.SpaceDeleted, g.lastChange+1), &err) {
 			d.rowsRead++
 			if d.rowsRead > 1024+g.weight()/8 {
-				// The limit follows the cost of scanning g. The constant allows for gaps with zero weight.
+				// The limit follows the cost of scanning g. The constant allows for gaps with zero
+				// weight.
 				d.tooMany = true
 				break
 			}

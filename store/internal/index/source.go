@@ -10,11 +10,12 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// Source is what a read uses to find the newest versions of keys: either the live index with its cache, or a Pebble
-// snapshot.
+// Source is what a read uses to find the newest versions of keys: either the live index with its
+// cache, or a Pebble snapshot.
 type Source struct {
 	x *Index
-	// snap, if set, is read instead of the live database and the cache. It contains the index rows of all keys.
+	// snap, if set, is read instead of the live database and the cache. It contains the index rows
+	// of all keys.
 	snap   *pebble.Snapshot
 	layout *row.Layout // the list of sorted runs in snap
 }
@@ -30,8 +31,8 @@ func (s Source) Reader() pebble.Reader {
 	return s.x.db
 }
 
-// Layout returns the list of sorted runs, which says where the values of old revisions are stored. Background work may
-// outdate it, unless the source is a snapshot.
+// Layout returns the list of sorted runs, which says where the values of old revisions are stored.
+// Background work may outdate it, unless the source is a snapshot.
 func (s Source) Layout() *row.Layout {
 	if s.snap != nil {
 		return s.layout
@@ -52,8 +53,8 @@ func (s Source) Newest(key []byte) (row.Version, error) {
 	return s.x.Newest(key)
 }
 
-// Values fills in the missing values of items from the cache, where it has them. It calls took with the size of each value
-// that it fills in, and stops if took returns false.
+// Values fills in the missing values of items from the cache, where it has them. It calls took with
+// the size of each value that it fills in, and stops if took returns false.
 func (s Source) Values(items []kv.Item, took func(bytes int) bool) {
 	m := &s.x.mu
 	m.RLock()

@@ -12,18 +12,18 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// This file decides how many bytes a step of background work may copy, given the free disk space and the quota. All jobs
-// that copy rows follow this one rule.
+// This file decides how many bytes a step of background work may copy, given the free disk space
+// and the quota. All jobs that copy rows follow this one rule.
 
-// Room describes the free space that is available to background work, in bytes. A field is math.MaxInt64 if there is no
-// such limit.
+// Room describes the free space that is available to background work, in bytes. A field is
+// math.MaxInt64 if there is no such limit.
 type Room struct {
 	Quota int64 // how much the state can grow before the quota refuses writes
 	Spare int64 // how much all files can grow before only the disk's emergency reserve is left
 	Free  int64 // the free space on the disk, including that reserve
-	// SnapshotOpen is true while a read view has a Pebble snapshot, so that overwritten rows still count towards the
-	// state's size. Linked is true while a backup, a state transfer or a repair has a Pebble checkpoint, whose hard links
-	// keep deleted files on the disk.
+	// SnapshotOpen is true while a read view has a Pebble snapshot, so that overwritten rows still
+	// count towards the state's size. Linked is true while a backup, a state transfer or a repair
+	// has a Pebble checkpoint, whose hard links keep deleted files on the disk.
 	SnapshotOpen, Linked bool
 	Uptime               time.Duration // how long the store has been open
 }
@@ -39,8 +39,9 @@ const (
 // held reports whether a snapshot or a checkpoint keeps replaced data from being freed.
 func (r Room) held() bool { return r.SnapshotOpen || r.Linked }
 
-// budget returns how many bytes a step with this purpose may copy. Half of the available space is left for writers. Only a
-// copy that soon frees more than it takes may use the disk's emergency reserve.
+// budget returns how many bytes a step with this purpose may copy. Half of the available space is
+// left for writers. Only a copy that soon frees more than it takes may use the disk's emergency
+// reserve.
 func (r Room) budget(why copyPurpose) int64 {
 	switch {
 	case why == toTidy && r.held():
@@ -53,20 +54,23 @@ func (r Room) budget(why copyPurpose) int64 {
 	return r.Free - r.Free/8
 }
 
-// minMoveBytesPerSecond is a low estimate of how fast a segment is moved into a sorted run, even if the move pauses for
-// writers.
+// minMoveBytesPerSecond is a low estimate of how fast a segment is moved into a sorted run, even if
+// the move pauses for writers.
 const minMoveBytesPerSecond = 4 << 20
 
-// outlasts reports whether the store has already been open for longer than it takes to move so many bytes into a sorted
-// run. An interrupted move starts over, so a program that always runs briefly must not begin a long one.
+// outlasts reports whether the store has already been open for longer than it takes to move so many
+// bytes into a sorted run. An interrupted move starts over, so a program that always runs briefly
+// must not begin a long one.
 func (r Room) outlasts(bytes int64) bool {
 	return float64(bytes)/minMoveBytesPerSecond <= r.Uptime.Seconds()
 }
 
-// errNoSpace means that a step of garbage collection was skipped for lack of disk space. Smaller steps may still fit.
+// errNoSpace means that a step of garbage collection was skipped for lack of disk space. Smaller
+// steps may still fit.
 var errNoSpace = fmt.Errorf("%w: too little room", ErrPostponed)
 
-// mayFree returns an error if there is not enough space for garbage collection to copy so many bytes.
+// mayFree returns an error if there is not enough space for garbage collection to copy so many
+// bytes.
 func (r Room) mayFree(bytes int64) error {
 	why := "the disk is full; delete more keys or other files"
 	switch {
@@ -80,8 +84,8 @@ func (r Room) mayFree(bytes int64) error {
 	return fmt.Errorf("%w to copy %d bytes, because %s", errNoSpace, bytes, why)
 }
 
-// exceptNoRoom returns err, unless it says that a step or its Pebble compaction lacked disk space. It then stores err in
-// *skipped and returns nil, so that the caller continues with other steps.
+// exceptNoRoom returns err, unless it says that a step or its Pebble compaction lacked disk space.
+// It then stores err in *skipped and returns nil, so that the caller continues with other steps.
 func exceptNoRoom(err error, skipped *error) error {
 	if errors.Is(err, errNoSpace) || errors.Is(err, engine.ErrNoRoom) {
 		*skipped = err
@@ -96,12 +100,14 @@ func (x *Index) room() Room {
 	return r
 }
 
-// maxTombstoneBytes is the size at which dropDeleted commits its Pebble batch. It is small beside the reserve of any disk.
+// maxTombstoneBytes is the size at which dropDeleted commits its Pebble batch. It is small beside
+// the reserve of any disk.
 const maxTombstoneBytes = 128 << 10
 
-// dropAllDeleted removes the rows of all keys that were deleted at or before the GC watermark. Each of Pebble's tombstones
-// repeats its key, so that takes space before it frees any. Once the tombstones have taken half of the free space, a
-// compaction has to drop them before more are written.
+// dropAllDeleted removes the rows of all keys that were deleted at or before the GC watermark. Each
+// of Pebble's tombstones repeats its key, so that takes space before it frees any. Once the
+// tombstones have taken half of the free space, a compaction has to drop them before more are
+// written.
 func (x *Index) dropAllDeleted(ctx context.Context, watermark uint64) error {
 	fits := func() error {
 		room := Room{Free: x.room().Free - 2*margin.Last} // the compaction needs the rest

@@ -1,5 +1,5 @@
-// Package oserr classifies the errors of file operations. Package syscall has constants such as ENOSPC
-// on Windows too, but Windows never returns them.
+// Package oserr classifies the errors of file operations. Package syscall has constants such as
+// ENOSPC on Windows too, but Windows never returns them.
 package oserr
 
 import (

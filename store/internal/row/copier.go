@@ -2,14 +2,16 @@ package row
 
 import "strings"
 
-// These are the most bytes that neighbouring keys, or values, share. Whoever keeps one of them keeps its whole block.
+// These are the most bytes that neighbouring keys, or values, share. Whoever keeps one of them
+// keeps its whole block.
 const (
 	keyBlockBytes   = 512
 	valueBlockBytes = 1 << 10
 )
 
-// Copier copies the keys and values of a page into shared blocks, because allocating each would take most of a scan's time.
-// The argument left says about how many are still to come, including the present one.
+// Copier copies the keys and values of a page into shared blocks, because allocating each would
+// take most of a scan's time. The argument left says about how many are still to come, including
+// the present one.
 type Copier struct {
 	keys   strings.Builder
 	values []byte
@@ -25,7 +27,8 @@ func (c *Copier) Key(key []byte, left int) string {
 	return c.keys.String()[c.keys.Len()-len(key):]
 }
 
-// Value returns a copy of value that is not nil. It has no spare capacity in its block, so an append cannot reach the next one.
+// Value returns a copy of value that is not nil. It has no spare capacity in its block, so an
+// append cannot reach the next one.
 func (c *Copier) Value(value []byte, left int) []byte {
 	if len(value) == 0 || len(value) > valueBlockBytes/4 {
 		return Clone(value)

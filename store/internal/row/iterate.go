@@ -6,8 +6,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// EachChange calls fn with the changes from revision first up to, but not including, next. Their values
-// are valid only during the call.
+// EachChange calls fn with the changes from revision first up to, but not including, next. Their
+// values are valid only during the call.
 func EachChange(r pebble.Reader, first, next uint64, fn func(*Change)) (err error) {
 	for k, b := range All(r, NumberKey(SpaceChange, first), NumberKey(SpaceChange, next), &err) {
 		rev, key, err := SplitNumberKey(k)
@@ -23,8 +23,8 @@ func EachChange(r pebble.Reader, first, next uint64, fn func(*Change)) (err erro
 	return err
 }
 
-// All returns the rows from lower up to, but not including, upper. They are valid only until the next
-// one. If an error occurs, All stores it in err and ends.
+// All returns the rows from lower up to, but not including, upper. They are valid only until the
+// next one. If an error occurs, All stores it in err and ends.
 func All(r pebble.Reader, lower, upper []byte, err *error) iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {
 		for k, it := range Keys(r, lower, upper, err) {

@@ -28,9 +28,10 @@ func ItemAt(r pebble.Reader, key string, v Version, rev uint64) (item kv.Item, e
 // Clone returns a copy of b. It never returns nil.
 func Clone(b []byte) []byte { return append([]byte{}, b...) }
 
-// ChangeReader reads the values of many changes. Keys that were written one after another have changes that are close
-// together, and so have neighbours in a run. An iterator finds those quickly. It looks up the others by themselves, because
-// an iterator would read a block in each level, and not only in the one that has the change.
+// ChangeReader reads the values of many changes. Keys that were written one after another have
+// changes that are close together, and so have neighbours in a run. An iterator finds those
+// quickly. It looks up the others by themselves, because an iterator would read a block in each
+// level, and not only in the one that has the change.
 type ChangeReader struct {
 	From   pebble.Reader
 	Layout *Layout // where to look first
@@ -100,7 +101,8 @@ func changeAt(b []byte, rev uint64) ([]byte, error) {
 	return b, err
 }
 
-// Row returns the row of the change to key at revision rev, which must be in place. It is valid until the next call.
+// Row returns the row of the change to key at revision rev, which must be in place. It is valid
+// until the next call.
 func (c *ChangeReader) Row(rev uint64, key []byte) (b []byte, err error) {
 	defer Unpanic(&err)
 	if c.it == nil {
@@ -164,7 +166,8 @@ func ReadChange[K []byte | string](r pebble.Reader, rev uint64, key K) (v Versio
 	return (*Layout)(nil).ReadChange(r, rev, []byte(key))
 }
 
-// ReadChange is like the function, but looks first where l has the change. r may have another layout.
+// ReadChange is like the function, but looks first where l has the change. r may have another
+// layout.
 func (l *Layout) ReadChange(r pebble.Reader, rev uint64, key []byte) (v Version, value []byte, err error) {
 	for run := l.Find(rev, key).ID; ; {
 		if v, value, err = readIn(r, run, rev, key); !errors.Is(err, ErrNoChange) {

@@ -19,7 +19,8 @@ type RunID uint64
 // InPlace stands for SpaceChange where a RunID is expected.
 const InPlace RunID = 0
 
-// Run holds the changes of consecutive revisions in the order of their keys. It has at most one change to each key.
+// Run holds the changes of consecutive revisions in the order of their keys. It has at most one
+// change to each key.
 type Run struct {
 	ID          RunID
 	First, Next uint64 // it has the revisions from First up to, but not including, Next
@@ -48,7 +49,8 @@ func (id RunID) SampleBounds() (lower, upper []byte) {
 	return id.SampleKey(nil), (id + 1).SampleKey(nil)
 }
 
-// SplitRunRow returns the revision in a row of a run, and the rest. That is the row which the change had in place.
+// SplitRunRow returns the revision in a row of a run, and the rest. That is the row which the
+// change had in place.
 func SplitRunRow(b []byte) (rev uint64, change []byte, err error) {
 	rev, n := binary.Uvarint(b)
 	if n <= 0 {
@@ -59,19 +61,21 @@ func SplitRunRow(b []byte) (rev uint64, change []byte, err error) {
 
 // Layout lists the runs. It is never modified once readers have it, and nil lists none.
 //
-// Invariant: a layout is committed after the rows that it refers to, and no later than the deletion of those that it
-// no longer refers to. So a reader with any layout either finds a change, or finds out that the layout has changed.
+// Invariant: a layout is committed after the rows that it refers to, and no later than the deletion
+// of those that it no longer refers to. So a reader with any layout either finds a change, or finds
+// out that the layout has changed.
 type Layout struct {
 	Runs   []Run // in the order of their revisions
 	LastID RunID // the highest ID that has been used
 
-	// Merge is the run that is taking over the runs of its revisions, if its ID is not InPlace. It already serves the
-	// keys below Merged.
+	// Merge is the run that is taking over the runs of its revisions, if its ID is not InPlace. It
+	// already serves the keys below Merged.
 	Merge  Run
 	Merged string
 }
 
-// Find returns the run that has the change to key at revision rev. Its ID is InPlace if there is none.
+// Find returns the run that has the change to key at revision rev. Its ID is InPlace if there is
+// none.
 func (l *Layout) Find(rev uint64, key []byte) Run {
 	if l == nil {
 		return Run{}
@@ -100,7 +104,8 @@ func (l *Layout) Uses(id RunID) bool {
 	return id == l.Merge.ID || slices.ContainsFunc(l.Runs, func(r Run) bool { return r.ID == id })
 }
 
-// Replace returns a copy in which the given runs replace those of the revisions from first up to next. A merge of those ends.
+// Replace returns a copy in which the given runs replace those of the revisions from first up to
+// next. A merge of those ends.
 func (l *Layout) Replace(first, next uint64, runs ...Run) *Layout {
 	out := *l
 	out.Runs = slices.DeleteFunc(slices.Clone(l.Runs), func(r Run) bool { return first <= r.First && r.First < next })

@@ -22,7 +22,8 @@ func (s Span) Has(key []byte) bool {
 	return string(key) >= s.Lower[1:] && (s.Upper == AllKeys.Upper || string(key) < s.Upper[1:])
 }
 
-// Through returns the part of s that a scan has covered when it has reached a user key, including that key.
+// Through returns the part of s that a scan has covered when it has reached a user key, including
+// that key.
 func (s Span) Through(key string, reverse bool) Span {
 	if reverse {
 		return Span{AllKeys.Lower + key, s.Upper}

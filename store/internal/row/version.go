@@ -17,11 +17,11 @@ type Version struct {
 	Prev   uint64 // revision of the key's previous change; 0 if there is none
 
 	// Marks are earlier changes to the key, newest first. They let a reader of an old revision skip
-	// many changes in a single step. Each change is the root of a complete binary tree, which consists
-	// of that change and the changes right before it. Height is the height of that tree, and the first
-	// mark is the newest change before the tree. A key with n changes has at most log2(n) marks, and
-	// any of its changes can be reached in log2(n) steps. (These are the skew-binary lists from
-	// Okasaki's "Purely Functional Data Structures", section 9.3.)
+	// many changes in a single step. Each change is the root of a complete binary tree, which
+	// consists of that change and the changes right before it. Height is the height of that tree,
+	// and the first mark is the newest change before the tree. A key with n changes has at most
+	// log2(n) marks, and any of its changes can be reached in log2(n) steps. (These are the
+	// skew-binary lists from Okasaki's "Purely Functional Data Structures", section 9.3.)
 	Height uint8
 	Marks  []Mark
 }

@@ -80,7 +80,8 @@ func (s *Stream) Add(name string, size int64) error {
 	return f.Close()
 }
 
-// FS returns a file system in which the files can be read. The stream must have been read to its end.
+// FS returns a file system in which the files can be read. The stream must have been read to its
+// end.
 func (s *Stream) FS() vfs.FS { return &fileSystem{s.names, s.again(), s.files} }
 
 // Close removes the copy of the stream. It does not close the reader.

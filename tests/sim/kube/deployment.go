@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// Resize is one round of the Deployment controller (pkg/controller/deployment/rolling.go in Kubernetes). sizes has the
-// size of each revision's ReplicaSet, and Resize returns the new sizes. Terminating pods count for nothing, so a
-// rollout does not wait for their end.
+// Resize is one round of the Deployment controller (pkg/controller/deployment/rolling.go in
+// Kubernetes). sizes has the size of each revision's ReplicaSet, and Resize returns the new sizes.
+// Terminating pods count for nothing, so a rollout does not wait for their end.
 func (s Settings) Resize(spec Spec, sizes []int, pods []Pod) []int {
 	next, available := make([]int, max(len(sizes), spec.Revision+1)), map[int]int{}
 	copy(next, sizes)
@@ -39,7 +39,8 @@ func (s Settings) Resize(spec Spec, sizes []int, pods []Pod) []int {
 	return next
 }
 
-// ReplicaSets is one round of the ReplicaSet controller. Among pods of equal rank, it deletes the first in pods.
+// ReplicaSets is one round of the ReplicaSet controller. Among pods of equal rank, it deletes the
+// first in pods.
 func ReplicaSets(sizes []int, pods []Pod) (a Actions) {
 	for rev, size := range sizes {
 		own := slices.DeleteFunc(slices.Clone(pods), func(p Pod) bool { return p.Revision != rev || p.Terminating })
@@ -54,7 +55,8 @@ func ReplicaSets(sizes []int, pods []Pod) (a Actions) {
 	return a
 }
 
-// rank is low for the pods that are deleted first (ActivePodsWithRanks). Ages are compared on a logarithmic scale.
+// rank is low for the pods that are deleted first (ActivePodsWithRanks). Ages are compared on a
+// logarithmic scale.
 func rank(p Pod) int {
 	switch {
 	case p.Pending:

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// parse reads pods such as "0a 1r": a revision, and available, ready, not ready, pending or terminating.
+// parse reads pods such as "0a 1r": a revision, and available, ready, not ready, pending or
+// terminating.
 func parse(text string) (pods []Pod) {
 	for i, word := range strings.Fields(text) {
 		p := Pod{Number: i, Revision: int(word[0] - '0'), Pending: word[1] == 'p', Terminating: word[1] == 't'}

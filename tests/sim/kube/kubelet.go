@@ -8,7 +8,8 @@ type Probe struct {
 	Successes, Failures int // how many results in a row change the readiness
 }
 
-// Readiness is what a kubelet remembers of a container's probes. A container begins with the zero value.
+// Readiness is what a kubelet remembers of a container's probes. A container begins with the zero
+// value.
 type Readiness struct {
 	Ready    bool
 	contrary int // results in a row that differ from Ready
@@ -25,7 +26,8 @@ func (p Probe) After(r Readiness, passed bool) Readiness {
 	return r
 }
 
-// Backoff returns how long a kubelet waits before it restarts a container that it has restarted so often before.
+// Backoff returns how long a kubelet waits before it restarts a container that it has restarted so
+// often before.
 func Backoff(restarts int) time.Duration {
 	if restarts == 0 {
 		return 0

@@ -1,12 +1,14 @@
-// Package kube models the decisions of Kubernetes' controllers as pure functions. It sees what they see: pods, their
-// readiness, and time. Where releases differ, it takes the behaviour that is worse for a store.
+// Package kube models the decisions of Kubernetes' controllers as pure functions. It sees what they
+// see: pods, their readiness, and time. Where releases differ, it takes the behaviour that is worse
+// for a store.
 package kube
 
 import "time"
 
 // Settings contains what a manifest says, including the defaults of the fields that it leaves out.
 type Settings struct {
-	// Stateful means a StatefulSet with the policy Parallel and volumes. Otherwise it is a Deployment with emptyDir.
+	// Stateful means a StatefulSet with the policy Parallel and volumes. Otherwise it is a
+	// Deployment with emptyDir.
 	Stateful bool
 	Replicas int
 
@@ -29,7 +31,8 @@ var (
 	readiness = Probe{Period: 10 * time.Second, Timeout: 5 * time.Second, Successes: 1, Failures: 3}
 )
 
-// NodeGrace is how long the pods of a dead node keep their last readiness (--node-monitor-grace-period).
+// NodeGrace is how long the pods of a dead node keep their last readiness
+// (--node-monitor-grace-period).
 const NodeGrace = 50 * time.Second
 
 // Spec is what the owner of an application asks for.
@@ -56,8 +59,8 @@ type Actions struct {
 	Delete []int // the Numbers of pods
 }
 
-// Complete reports whether the application has exactly the requested pods, and all are available. Like "kubectl
-// rollout status", it does not wait for terminating pods.
+// Complete reports whether the application has exactly the requested pods, and all are available.
+// Like "kubectl rollout status", it does not wait for terminating pods.
 func (s Settings) Complete(spec Spec, pods []Pod) bool {
 	done := count(pods, func(p Pod) bool { return p.Revision == spec.Revision && s.available(p) })
 	return done == spec.Replicas && done == count(pods, Pod.active)

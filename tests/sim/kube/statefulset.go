@@ -1,8 +1,9 @@
 package kube
 
 // ParallelSet is one round of the controller of a StatefulSet with the policy Parallel
-// (pkg/controller/statefulset/stateful_set_control.go in Kubernetes). An update waits only until the pods with higher
-// ordinals are ready. It ignores the other pods, the disruption budget, and in many releases also minReadySeconds.
+// (pkg/controller/statefulset/stateful_set_control.go in Kubernetes). An update waits only until
+// the pods with higher ordinals are ready. It ignores the other pods, the disruption budget, and in
+// many releases also minReadySeconds.
 func ParallelSet(spec Spec, pods []Pod) (a Actions) {
 	byOrdinal := map[int]Pod{}
 	for _, p := range pods {

@@ -31,8 +31,8 @@ type Trace struct {
 	Well    bool // it belongs to a healthy majority whose members can talk
 	Writes  []Write
 	Healthy []time.Duration // when it reported that it is healthy
-	// NewLeaders is when it was first seen to have applied an entry in a new term. That is a write of
-	// the leader itself, which may commit although those of the observer cannot.
+	// NewLeaders is when it was first seen to have applied an entry in a new term. That is a write
+	// of the leader itself, which may commit although those of the observer cannot.
 	NewLeaders []time.Duration
 }
 

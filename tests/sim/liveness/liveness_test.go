@@ -53,7 +53,8 @@ func TestRules(t *testing.T) {
 	}
 }
 
-// TestNewLeader checks that a new leader's first entry counts as a write, and its election does not.
+// TestNewLeader checks that a new leader's first entry counts as a write, and its election does
+// not.
 func TestNewLeader(t *testing.T) {
 	for applied, violations := range map[uint64]int{1: 1, 2: 0} {
 		synctest.Test(t, func(t *testing.T) {

@@ -18,8 +18,8 @@ const (
 	writers   = 64
 )
 
-// flood writes new keys at a steady rate, and catches up after an election. finish ends it, and looks for each
-// acknowledged key.
+// flood writes new keys at a steady rate, and catches up after an election. finish ends it, and
+// looks for each acknowledged key.
 func (a *app) flood() (finish func()) {
 	ctx, cancel := context.WithCancel(a.t.Context())
 	began, prefix := time.Now(), fmt.Sprintf("flood/%d/", a.started)

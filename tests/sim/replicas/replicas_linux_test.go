@@ -28,7 +28,8 @@ const (
 	patience   = 90 * time.Second
 )
 
-// TestReplicasComeAndGo does to a store under load what an orchestrator does to a stateless service.
+// TestReplicasComeAndGo does to a store under load what an orchestrator does to a stateless
+// service.
 func TestReplicasComeAndGo(t *testing.T) {
 	if os.Getenv("REPLKV_TEST_HOSTS") == "" {
 		t.Skip("set REPLKV_TEST_HOSTS=1 to run this test")
@@ -164,7 +165,8 @@ func (a *app) awaitReady(r *replica) {
 	}
 }
 
-// rollOut replaces all replicas under a heavy load. It stops an old one as soon as a new one passes /readyz.
+// rollOut replaces all replicas under a heavy load. It stops an old one as soon as a new one passes
+// /readyz.
 func (a *app) rollOut(signal syscall.Signal) {
 	finish := a.flood()
 	for range len(a.listed) {
@@ -249,7 +251,8 @@ func (a *app) settle() {
 	}
 }
 
-// Len, Member, Leader and Up implement workload.Cluster. Each of its members stands for a replica that serves.
+// Len, Member, Leader and Up implement workload.Cluster. Each of its members stands for a replica
+// that serves.
 func (a *app) Len() int { return 7 }
 
 func (a *app) Member(i int) (concurrency.Store, string) {

@@ -9,10 +9,12 @@ import (
 	"github.com/replkv/replkv/internal/base/wait"
 )
 
-// The layers are what applications use above the KV. Their keys begin with layersPrefix, and they judge those themselves.
+// The layers are what applications use above the KV. Their keys begin with layersPrefix, and they
+// judge those themselves.
 const layersPrefix = "app/"
 
-// Layers returns the names of their workloads. They must precede "watch" in Config.Names, because they write while they settle.
+// Layers returns the names of their workloads. They must precede "watch" in Config.Names, because
+// they write while they settle.
 func Layers() []string { return []string{"margin", "mirror", "queue"} }
 
 // settleTime is how long a layer may take to settle on a cluster without faults.

@@ -1,5 +1,5 @@
-// Package workload makes requests to a cluster while it suffers faults, records them, and checks the answers. The
-// simulation and the chaos tests both use it.
+// Package workload makes requests to a cluster while it suffers faults, records them, and checks
+// the answers. The simulation and the chaos tests both use it.
 package workload
 
 import (
@@ -39,9 +39,11 @@ type Config struct {
 
 	// Start is the revision at which the load begins. The stores must have no keys then.
 	Start replkv.Revision
-	// Shared means that the stores show only a part of the keys, so that others may create revisions, too.
+	// Shared means that the stores show only a part of the keys, so that others may create
+	// revisions, too.
 	Shared bool
-	// Compacts means that the history is compacted. It needs the workload "watch", and members in this process.
+	// Compacts means that the history is compacted. It needs the workload "watch", and members in
+	// this process.
 	Compacts bool
 	// Excused lists further errors that the faults may cause.
 	Excused []error
@@ -117,8 +119,8 @@ func Names() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(workloads)), func(name string) bool { return slices.Contains(Layers(), name) })
 }
 
-// A Load is the callers of some workloads, and what they have recorded. Call Begin, Run, WriteEverywhere, Settle, ReadPast
-// and Check, in this order.
+// A Load is the callers of some workloads, and what they have recorded. Call Begin, Run,
+// WriteEverywhere, Settle, ReadPast and Check, in this order.
 type Load struct {
 	cfg     Config
 	began   time.Time
@@ -149,7 +151,8 @@ func (r *Load) firstUp() concurrency.Store {
 	return s
 }
 
-// Begin prepares the workloads on a healthy cluster. Unless it fails, the caller must call Settle or Abandon later.
+// Begin prepares the workloads on a healthy cluster. Unless it fails, the caller must call Settle
+// or Abandon later.
 func (r *Load) Begin(ctx context.Context) error {
 	for _, w := range r.work {
 		if err := w.begin(ctx, r); err != nil {
@@ -159,7 +162,8 @@ func (r *Load) Begin(ctx context.Context) error {
 	return nil
 }
 
-// Run starts the callers, and calls faults. It returns when faults has returned, and ctx has ended the callers.
+// Run starts the callers, and calls faults. It returns when faults has returned, and ctx has ended
+// the callers.
 func (r *Load) Run(ctx context.Context, faults func()) {
 	before := r.hist.known()
 	var wg sync.WaitGroup
@@ -173,11 +177,13 @@ func (r *Load) Run(ctx context.Context, faults func()) {
 	r.acknowledged = r.hist.known() - before + int(r.leaseCalls.Load())
 }
 
-// longestPause is how many election timeouts writes may pause for while the members replace a leader (docs/performance.md).
+// longestPause is how many election timeouts writes may pause for while the members replace a
+// leader (docs/performance.md).
 const longestPause = 20
 
-// WriteEverywhere checks that every member accepts a write while there is no fault. The members may still be
-// replacing a leader that the last fault has slowed down, so all writes together get the time for that.
+// WriteEverywhere checks that every member accepts a write while there is no fault. The members may
+// still be replacing a leader that the last fault has slowed down, so all writes together get the
+// time for that.
 func (r *Load) WriteEverywhere(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, longestPause*r.cfg.ElectionTimeout)
 	defer cancel()
@@ -194,7 +200,8 @@ func (r *Load) WriteEverywhere(ctx context.Context) {
 	}
 }
 
-// Settle waits for leases, locks and watches to end, after the cluster has recovered from all faults.
+// Settle waits for leases, locks and watches to end, after the cluster has recovered from all
+// faults.
 func (r *Load) Settle(ctx context.Context) {
 	for _, w := range r.work {
 		w.settle(ctx, r)
@@ -250,7 +257,8 @@ func (r *Load) Check() {
 	}
 }
 
-// WriteHistory writes a line for each operation, with times that count from New, and returns their number.
+// WriteHistory writes a line for each operation, with times that count from New, and returns their
+// number.
 func (r *Load) WriteHistory(w io.Writer) int {
 	for _, o := range r.hist.ops {
 		fmt.Fprintf(w, "%9.3fs to %9.3fs %v\n", o.Began.Sub(r.began).Seconds(), o.Ended.Sub(r.began).Seconds(), o)

@@ -10,8 +10,8 @@ import (
 	"github.com/replkv/replkv/internal/base/wait"
 )
 
-// margins checks that a holder that is cut off is told a margin before its successor begins. No holder is paused, and nobody
-// revokes another one's lease.
+// margins checks that a holder that is cut off is told a margin before its successor begins. No
+// holder is paused, and nobody revokes another one's lease.
 type margins struct {
 	mu   sync.Mutex // protects the field below
 	held []holding  // each ends when the holder has stopped its work

@@ -10,7 +10,8 @@ import (
 	"github.com/replkv/replkv/concurrency"
 )
 
-// mirrors checks that a Mirror without an error catches up, and that only the end of its own member stops one.
+// mirrors checks that a Mirror without an error catches up, and that only the end of its own member
+// stops one.
 type mirrors struct{ all []*follower }
 
 const mirrorPrefix = layersPrefix + "table/"

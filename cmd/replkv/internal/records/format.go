@@ -53,7 +53,8 @@ func (f Format) needed() error {
 	return cli.BadUsage("this looks like the output of %q; give --format %s", f.source(), f)
 }
 
-// format returns the format that the names of an entry's fields point to, or "". They must be in lower case.
+// format returns the format that the names of an entry's fields point to, or "". They must be in
+// lower case.
 func (o jsonFields) format() Format {
 	switch {
 	case o.has("revision"), o.has("keybase64"), o.has("valuebase64"):
@@ -75,5 +76,6 @@ func (h *inputHead) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// etcdResponse recognizes etcdctl's output by its head, even if it is indented or too long for a line.
+// etcdResponse recognizes etcdctl's output by its head, even if it is indented or too long for a
+// line.
 var etcdResponse = regexp.MustCompile(`"kvs"\s*:\s*\[`)

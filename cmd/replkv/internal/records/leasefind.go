@@ -65,7 +65,8 @@ func WithLeases(ctx context.Context, items iter.Seq2[kv.Item, error], leases Lea
 	}
 }
 
-// yieldLeased returns false if the sequence must end. The error of a lookup comes with the first item.
+// yieldLeased returns false if the sequence must end. The error of a lookup comes with the first
+// item.
 func yieldLeased(ctx context.Context, items []kv.Item, leases LeaseFinder, yield func(LeasedItem, error) bool) bool {
 	var ids []kv.LeaseID
 	for _, item := range items {
@@ -116,8 +117,8 @@ func (s storedLeases) Find(_ context.Context, ids []kv.LeaseID) ([]leasemove.Inf
 	return infos, nil
 }
 
-// remoteLeases finds the leases of a running cluster. It remembers each answer, so that an export has either all keys of
-// a lease or none.
+// remoteLeases finds the leases of a running cluster. It remembers each answer, so that an export
+// has either all keys of a lease or none.
 type remoteLeases struct {
 	db      *client.Client
 	singles int64 // how many more leases it looks up individually, before it lists all
@@ -149,8 +150,8 @@ func LeasesByLookup(db *client.Client) LeaseFinder {
 
 func (r *remoteLeases) Close() { r.known.close() }
 
-// lookAhead finds the leases of all keys, without waiting for the export's output. A lease may end as soon as its key is
-// overwritten, and a later lookup would then leave out that key.
+// lookAhead finds the leases of all keys, without waiting for the export's output. A lease may end
+// as soon as its key is overwritten, and a later lookup would then leave out that key.
 func (r *remoteLeases) lookAhead(ctx context.Context) error {
 	keys := r.ahead
 	r.ahead = nil
@@ -236,8 +237,8 @@ func (r *remoteLeases) list(ctx context.Context) error {
 // leaseCallers is how many leases are looked up or created at once.
 const leaseCallers = 128
 
-// concurrently calls do for each lease, until a call fails. It returns how many leases come before the first that has
-// failed, and that error.
+// concurrently calls do for each lease, until a call fails. It returns how many leases come before
+// the first that has failed, and that error.
 func concurrently[L any](leases []L, do func(L) error) (done int, err error) {
 	errs := make([]error, len(leases))
 	var next atomic.Int64

@@ -14,11 +14,13 @@ import (
 // leaseNote is what a leaseMap remembers about a lease.
 type leaseNote [3]int64
 
-// leaseMap remembers more leases than fit into memory. Keys that share a lease may lie anywhere in an export, so no lease
-// can be forgotten. The zero value is empty. It is not safe for concurrent use.
+// leaseMap remembers more leases than fit into memory. Keys that share a lease may lie anywhere in
+// an export, so no lease can be forgotten. The zero value is empty. It is not safe for concurrent
+// use.
 //
-// The first leases stay in memory, and the others go to a temporary file. The file is a series of hash tables, each twice as
-// large as the one before. A lease is in the first table whose bucket had room for it, so no entry ever moves.
+// The first leases stay in memory, and the others go to a temporary file. The file is a series of
+// hash tables, each twice as large as the one before. A lease is in the first table whose bucket
+// had room for it, so no entry ever moves.
 type leaseMap struct {
 	memory map[kv.LeaseID]leaseNote
 	file   *os.File

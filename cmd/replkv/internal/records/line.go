@@ -25,7 +25,8 @@ type ItemJSON struct {
 type Line struct {
 	ItemJSON
 	TTL int64 `json:"ttl,omitempty"` // seconds that are left
-	// LeaseText repeats the lease, because many tools round large JSON numbers. Cluster is the one that has granted it.
+	// LeaseText repeats the lease, because many tools round large JSON numbers. Cluster is the one
+	// that has granted it.
 	LeaseText string `json:"leaseText,omitempty"`
 	Cluster   string `json:"cluster,omitempty"`
 	// LeaseKind is one of leaseKinds. WholeTTL is what a keep-alive gives, in milliseconds.

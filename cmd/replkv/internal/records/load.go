@@ -60,7 +60,8 @@ type Loader struct {
 const (
 	pageRecords = 20_000
 	pageBytes   = 8 << 20
-	// A lease runs from its creation, and may have only a second left. So its keys must follow soon.
+	// A lease runs from its creation, and may have only a second left. So its keys must follow
+	// soon.
 	pageLeases = 1000
 )
 
@@ -143,7 +144,8 @@ func (l *Loader) Warn(ctx context.Context) {
 	}
 }
 
-// WarnOfIndexes names the tables whose indexes a command has bypassed. It says nothing if it may not read their lists.
+// WarnOfIndexes names the tables whose indexes a command has bypassed. It says nothing if it may
+// not read their lists.
 func WarnOfIndexes(ctx context.Context, db kv.KV, touched *inventory.Touches, notes io.Writer) {
 	tables, _ := touched.Tables(ctx, db)
 	for _, table := range tables {

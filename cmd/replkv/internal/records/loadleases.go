@@ -51,8 +51,8 @@ type pageLease struct {
 	revivedFor string // the record for which lost has last recreated it
 }
 
-// prepareLeases creates the records' leases, unless they exist. It returns them by their IDs in the input, and how many
-// records come before the first one that has failed.
+// prepareLeases creates the records' leases, unless they exist. It returns them by their IDs in the
+// input, and how many records come before the first one that has failed.
 func (l *Loader) prepareLeases(ctx context.Context, records []Record) (leases map[kv.LeaseID]*pageLease, usable int, failed error) {
 	leases = map[kv.LeaseID]*pageLease{}
 	var ordered []*pageLease
@@ -117,7 +117,8 @@ func (l *Loader) existing(ctx context.Context, id kv.LeaseID) (target, error) {
 	return found, err
 }
 
-// presumed is like existing, but accepts a lease that the caller may not look up. Attaching a key does not need that right.
+// presumed is like existing, but accepts a lease that the caller may not look up. Attaching a key
+// does not need that right.
 func (l *Loader) presumed(ctx context.Context, id kv.LeaseID) (target, error) {
 	found, err := l.existing(ctx, id)
 	if errors.Is(err, kv.ErrPermissionDenied) {
@@ -126,8 +127,8 @@ func (l *Loader) presumed(ctx context.Context, id kv.LeaseID) (target, error) {
 	return found, err
 }
 
-// choose finds or creates the lease for r. Clusters choose their IDs independently, so a key shares an existing lease
-// only if it is from this cluster, or has that lease already.
+// choose finds or creates the lease for r. Clusters choose their IDs independently, so a key shares
+// an existing lease only if it is from this cluster, or has that lease already.
 func (l *Loader) choose(ctx context.Context, p *pageLease, r Record) (err error) {
 	if l.IfAbsent {
 		p.id, p.needless = l.attached(ctx, p.keys, r)
@@ -176,15 +177,17 @@ func (l *Loader) attached(ctx context.Context, keys []string, r Record) (id kv.L
 	return 0, found == len(keys)
 }
 
-// substitute returns the ID for r's lease if an unrelated lease has the original one. It is not random, so that a repeated
-// import recognizes it. It is as easy to guess as the original, so it has the same verbs.DrawnBit.
+// substitute returns the ID for r's lease if an unrelated lease has the original one. It is not
+// random, so that a repeated import recognizes it. It is as easy to guess as the original, so it
+// has the same verbs.DrawnBit.
 func (r Record) substitute() kv.LeaseID {
 	sum := sha256.Sum256(binary.BigEndian.AppendUint64([]byte(r.origin), uint64(r.lease)))
 	id := kv.LeaseID(binary.BigEndian.Uint64(sum[:])&math.MaxInt64) | 1
 	return id&^verbs.DrawnBit | r.lease&verbs.DrawnBit
 }
 
-// create creates r's lease with the given ID. Where it cannot recreate the lease of a TTL, it grants one for the time that is left.
+// create creates r's lease with the given ID. Where it cannot recreate the lease of a TTL, it
+// grants one for the time that is left.
 func (l *Loader) create(ctx context.Context, r Record, id kv.LeaseID) (target, error) {
 	asked := time.Since(l.leases.began)
 	var whyGranted string
@@ -218,8 +221,9 @@ func (l *Loader) create(ctx context.Context, r Record, id kv.LeaseID) (target, e
 	return target{id: id, until: asked + r.ttl, left: r.ttl}, err
 }
 
-// lost handles a lease that the write of r has not found. The lease of a TTL also ends when its last key leaves, which the
-// load itself can cause by overwriting that key. So if its time is not over, lost recreates it, once for a record.
+// lost handles a lease that the write of r has not found. The lease of a TTL also ends when its
+// last key leaves, which the load itself can cause by overwriting that key. So if its time is not
+// over, lost recreates it, once for a record.
 func (l *Loader) lost(ctx context.Context, p *pageLease, r Record) error {
 	left := p.until - time.Since(l.leases.began)
 	if r.kind != leasemove.Own || left <= 0 || p.revivedFor == r.String() {
@@ -234,7 +238,8 @@ func (l *Loader) lost(ctx context.Context, p *pageLease, r Record) error {
 	return nil
 }
 
-// findEnded marks the leases that have expired since they were prepared. Otherwise each would cost a refused batch.
+// findEnded marks the leases that have expired since they were prepared. Otherwise each would cost
+// a refused batch.
 func (l *Loader) findEnded(ctx context.Context, leases map[kv.LeaseID]*pageLease) {
 	var due []*pageLease
 	for _, p := range leases {

@@ -231,7 +231,8 @@ func TestImportSkipsExpiredLeasesTogether(t *testing.T) {
 	})
 }
 
-// Exports of several days, joined into one file, move a key from lease to lease. Each move ends the lease that it leaves.
+// Exports of several days, joined into one file, move a key from lease to lease. Each move ends the
+// lease that it leaves.
 func TestImportOfJoinedExports(t *testing.T) {
 	for _, ids := range [][]kv.LeaseID{{7, 8}, {7, 8, 7, 8, 7}} {
 		synctest.Test(t, func(t *testing.T) {

@@ -39,7 +39,8 @@ func Read(in io.Reader, format Format, notes io.Writer) iter.Seq2[Record, error]
 // maxLineBytes fits the largest key and value, even if JSON spends six bytes on each of theirs.
 const maxLineBytes = 20 << 20
 
-// fromUTF16 converts an input in UTF-16, as PowerShell redirects it. It leaves other input unchanged.
+// fromUTF16 converts an input in UTF-16, as PowerShell redirects it. It leaves other input
+// unchanged.
 func fromUTF16(in io.Reader) io.Reader {
 	buffered := bufio.NewReaderSize(in, 256<<10)
 	if mark, _ := buffered.Peek(2); string(mark) == "\xff\xfe" || string(mark) == "\xfe\xff" {

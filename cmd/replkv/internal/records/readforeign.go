@@ -13,11 +13,12 @@ import (
 	"github.com/replkv/replkv/internal/cli"
 )
 
-// foreignReader reads the JSON of Consul or etcdctl. It holds one entry at a time, because etcdctl prints all keys on one line.
+// foreignReader reads the JSON of Consul or etcdctl. It holds one entry at a time, because etcdctl
+// prints all keys on one line.
 //
-// Consul prints an array of impexp.Entry. etcdctl prints an etcdserverpb.RangeResponse, whose field kvs is an array
-// of mvccpb.KeyValue without their empty fields. Several outputs may follow each other. jq may have
-// unwrapped their entries, or collected the outputs in an array.
+// Consul prints an array of impexp.Entry. etcdctl prints an etcdserverpb.RangeResponse, whose field
+// kvs is an array of mvccpb.KeyValue without their empty fields. Several outputs may follow each
+// other. jq may have unwrapped their entries, or collected the outputs in an array.
 type foreignReader struct {
 	format Format
 	limit  io.LimitedReader // renewed for each entry

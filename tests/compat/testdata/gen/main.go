@@ -126,7 +126,8 @@ func backup(work, out string) fixture.Manifest {
 	return must(fixture.Describe(ctx, db))
 }
 
-// members opens the members of a cluster, with the IDs and addresses of package internal/testkit/cluster.
+// members opens the members of a cluster, with the IDs and addresses of package
+// internal/testkit/cluster.
 type members struct {
 	net  *memnet.Network
 	work string

@@ -1,5 +1,6 @@
-// Command app is a service that embeds a member, and keeps it busy until its input ends. It appends each result
-// to a journal, as a line of JSON. An interrupt shuts it down. The test builds it with each release.
+// Command app is a service that embeds a member, and keeps it busy until its input ends. It appends
+// each result to a journal, as a line of JSON. An interrupt shuts it down. The test builds it with
+// each release.
 package main
 
 import (
@@ -145,7 +146,8 @@ func expected(err error) bool {
 	return false
 }
 
-// name returns the key of the nth write. Every third write replaces an earlier one, which had another TTL.
+// name returns the key of the nth write. Every third write replaces an earlier one, which had
+// another TTL.
 func (a app) name(n int) string {
 	if n%3 == 2 {
 		n -= 7
@@ -184,7 +186,8 @@ func (a app) renew(ctx context.Context, n int, r *ack) error {
 	return err
 }
 
-// limit counts a request in a window that all members share. It uses a Txn, because Add does not return the revision.
+// limit counts a request in a window that all members share. It uses a Txn, because Add does not
+// return the revision.
 func (a app) limit(ctx context.Context, n int, r *ack) error {
 	r.Key = fmt.Sprint("rate/", n%2)
 	r.TTL = ttls[n%2]
