@@ -45,7 +45,7 @@
 // Such a lease is a row in the state, and another row in an index of deadlines. It never pauses, so
 // each keep-alive is committed (disk_requests.go). The index is sorted by class, and then by
 // deadline. A class is a bucket of similar TTLs: those that have the same number of bits in
-// milliseconds.
+// milliseconds. Class 0 has the leases whose time does not run yet.
 //
 // The expirer remembers a position in each class (disk_class.go). It reads the classes in turn, and
 // proposes to end the leases that are due (disk_expirer.go). Apply checks each deadline again, so a
@@ -54,7 +54,7 @@
 // The expirer waits beyond a deadline if the store itself has kept callers waiting:
 //
 //   - A stall is the time that a slow entry took from its proposal until it was applied. For a
-//     while, the class ends its leases that much later (disk_class.go).
+//     while, the class ends its leases that much later, up to a limit (disk_class.go).
 //   - An expiry block holds back the leases that become due while keep-alives are being committed,
 //     because their own keep-alives may be queued behind that commit (disk_expiryblock.go).
 //   - The expirer spares a lease, which means that it skips the lease, while its keep-alive waits
