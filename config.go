@@ -60,7 +60,8 @@ type Config struct {
 	// reads still work. The refusal ends once the other members are empty, or have shown no leader for five election timeouts,
 	// so a recovered store can serve beside old members that have no quorum.
 	Peers string
-	// Join replaces Peers if the members come and go. With Voters, it is a name that stands for all replicas, such as "app.internal:7000".
+	// Join says where to find the other members. Use it in place of Peers if they come and go. With
+	// Voters, it is a name that stands for all replicas, such as "app.internal:7000".
 	//
 	// Without Voters, it lists addresses of members of a running cluster. If Dir is empty, this member keeps asking
 	// them for admission until an operator has called AddVoter or AddNonvoter. It then receives the
@@ -307,8 +308,8 @@ type Config struct {
 	// third of WriteDeadline can stop its member. A disk that hangs only on reads does not: calls
 	// that wait for such a read return when their contexts end.
 	WriteDeadline time.Duration
-	// RequestTimeout applies to calls whose context has no deadline. If a context has a longer
-	// deadline, the call waits for an unavailable cluster until then. Default 10 s.
+	// RequestTimeout is the time limit for calls whose context has no deadline. If a context has a
+	// longer deadline, the call waits for an unavailable cluster until then. Default 10 s.
 	//
 	// Ready, Watch, KeepAlive, Backup, Scan, Count, ClearRange and locks may take longer. No call
 	// can end while it is in your own reader, writer or function, or in the body of a Scan loop.

@@ -42,9 +42,10 @@ import (
 //
 //   - do returns its error after its context has ended.
 //   - do returns kv.ErrQuota.
-//   - The worker only has the wrong keys of package encrypt, or do returns an error that wraps
-//     encrypt.ErrWrongKey or encrypt.ErrNotEncrypted, but not encrypt.ErrChanged. The failure is
-//     reported, and the pauses between such runs grow to ten minutes.
+//   - The worker cannot decrypt the job's value, because it has the wrong keys of package encrypt.
+//     The failure is reported, and the job runs again after a few seconds.
+//   - do returns an error that wraps encrypt.ErrWrongKey or encrypt.ErrNotEncrypted, but not
+//     encrypt.ErrChanged. The failure is reported, and the pauses grow to ten minutes.
 //
 // # Limits
 //
