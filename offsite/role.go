@@ -24,8 +24,9 @@ const (
 	// slowAgentAfter is how long calls may wait for the agent in vain before a request outlives its
 	// call. Otherwise an agent that is slower than every call's timeout would never get to answer.
 	slowAgentAfter = 5 * time.Second
-	// agentTimeout limits a request to the agent.
-	agentTimeout = time.Minute
+	// agentTimeout limits a request to the agent if the application's Transport does not. The
+	// default transport waits a minute for an answer.
+	agentTimeout = 5 * time.Minute
 )
 
 // role provides the credentials of the machine, the container or the pod. The agent is the service

@@ -230,6 +230,27 @@ func TestAgentSlowerThanEveryCall(t *testing.T) {
 	}
 }
 
+func TestAgentSlowerThanAMinute(t *testing.T) {
+	for _, timeout := range []time.Duration{10 * time.Second, 2 * time.Minute} {
+		t.Run(timeout.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p := newPod(t, "r", grantAfter(90*time.Second))
+				for began := time.Now(); ; {
+					took, err := timed(t, timeout, p, methods["List"])
+					if err == nil {
+						return
+					}
+					if took < timeout || time.Since(began) > 5*time.Minute {
+						t.Errorf("after %v, a call returned %v in %v, want nil", time.Since(began), err, took)
+						time.Sleep(time.Hour) // lets the request end
+						return
+					}
+				}
+			})
+		})
+	}
+}
+
 func TestCloseEndsRequestToAgent(t *testing.T) {
 	for _, wait := range []time.Duration{time.Second, 7 * time.Second, 15 * time.Second, 100 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
