@@ -44,13 +44,13 @@ func (d deferredAborts) RoundTrip(req *http.Request) (*http.Response, error) {
 
 // abort asks the server to delete the parts of an upload. It returns no error, because the upload's
 // own error matters more.
-func (b *s3Bucket) abort(caller context.Context, name, uploadID string) {
+func (b *s3Bucket) abort(caller context.Context, client *minio.Client, name, uploadID string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(caller), abortTimeout)
 	defer cancel()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		minio.Core{Client: b.client}.AbortMultipartUpload(ctx, b.bucket, b.prefix+name, uploadID)
+		minio.Core{Client: client}.AbortMultipartUpload(ctx, b.bucket, b.prefix+name, uploadID)
 	}()
 	select {
 	case <-done:

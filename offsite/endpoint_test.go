@@ -1,9 +1,13 @@
 package offsite
 
 import (
+	"errors"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 func TestAmazonEndpointIsKept(t *testing.T) {
@@ -32,6 +36,79 @@ func TestAmazonEndpointIsKept(t *testing.T) {
 			t.Errorf("with the endpoint %q, the request went to %s, want bucket.%s", c.option+c.variable, host, c.want)
 		}
 	}
+}
+
+const amazon = "https://s3.eu-west-1.amazonaws.com"
+
+func unreachable(*http.Request) (*http.Response, error) {
+	return nil, errors.New("network is unreachable")
+}
+
+func deny(req *http.Request) (*http.Response, error) {
+	return answer(req, http.StatusForbidden, "<Error><Code>AccessDenied</Code></Error>")
+}
+
+// byName treats Amazon's plain and dual-stack names differently.
+func byName(plain, dualStack transportFunc) transportFunc {
+	return func(req *http.Request) (*http.Response, error) {
+		if strings.Contains(req.URL.Host, ".dualstack.") {
+			return dualStack(req)
+		}
+		return plain(req)
+	}
+}
+
+func TestAmazonEndpointWorksWithEitherName(t *testing.T) {
+	for network, transport := range map[string]transportFunc{
+		"only IPv6":                   byName(unreachable, accept),
+		"IPv4 is dropped":             byName(silence, accept),
+		"a VPC without the internet":  byName(accept, silence),
+		"a policy that needs the VPC": byName(accept, deny),
+	} {
+		t.Run(network, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				for name, call := range methods {
+					b := stubbed(t, amazon, transport)
+					if _, err := timed(t, time.Second, b, call); err != nil {
+						t.Errorf("the first %s returned %v, want nil", name, err)
+					}
+					if took, err := timed(t, time.Second, b, call); err != nil || took > 0 {
+						t.Errorf("the second %s returned %v after %v, want nil at once", name, err, took)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestOutageDoesNotChooseAName(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var works atomic.Bool
+		b := stubbed(t, amazon, byName(func(req *http.Request) (*http.Response, error) {
+			if works.Load() {
+				return accept(req)
+			}
+			return silence(req)
+		}, deny))
+		for name, call := range methods {
+			if took, err := timed(t, 5*time.Second, b, call); err == nil || took > 5*time.Second {
+				t.Errorf("in the outage, %s returned %v after %v, want an error within 5s", name, err, took)
+			}
+		}
+		works.Store(true)
+		if err := b.Delete(t.Context(), "name"); err != nil {
+			t.Errorf("after the outage, Delete returned %v, want nil", err)
+		}
+	})
+}
+
+func TestRefusalIsReportedWithOnlyIPv6(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		err := stubbed(t, amazon, byName(unreachable, deny)).Delete(t.Context(), "name")
+		if err == nil || !strings.Contains(err.Error(), "AccessDenied") {
+			t.Errorf("Delete returned %v, want AccessDenied", err)
+		}
+	})
 }
 
 func TestErrorNamesRegion(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"os"
 	"strings"
+	"sync/atomic"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
@@ -26,7 +27,8 @@ type S3Options struct {
 	Bucket string // must exist
 	Prefix string // such as "prod"
 	// Endpoint is the server's URL. The default is $AWS_ENDPOINT_URL_S3, $AWS_ENDPOINT_URL, or
-	// Amazon's dual-stack endpoint, which serves IPv4 and IPv6.
+	// Amazon's dual-stack endpoint, which serves IPv4 and IPv6. That also replaces a plain name of
+	// Amazon that fails at first, or takes over a second.
 	Endpoint string
 	// Region defaults to $AWS_REGION or $AWS_DEFAULT_REGION. Without one, the server is asked.
 	Region string
@@ -87,7 +89,7 @@ func (o S3Options) connect() (*s3Bucket, error) {
 		b.role = r
 		transport = renewingTransport{transport, r}
 	}
-	b.client, err = minio.New(endpoint.Host, &minio.Options{
+	options := &minio.Options{
 		Creds:     credentials.New(fipsSecrets{provider}),
 		CustomMD5: newChecksum,
 		Secure:    endpoint.Scheme == "https",
@@ -96,18 +98,24 @@ func (o S3Options) connect() (*s3Bucket, error) {
 		// The store retries as well, and reports the error meanwhile. A few attempts here save the
 		// parts of a long upload.
 		MaxRetries: 4,
-	})
-	if err != nil {
+	}
+	if b.client, err = minio.New(endpoint.Host, options); err != nil {
 		return nil, err
 	}
-	// minio would turn Amazon's plain names into dual-stack ones, which the private DNS of a VPC
-	// endpoint may not cover.
-	b.client.SetS3EnableDualstack(explicit == "" || strings.Contains(endpoint.Host, "dualstack."))
+	if explicit != "" && isPlainAmazon(*endpoint) {
+		if b.plain, err = minio.New(endpoint.Host, options); err != nil {
+			return nil, err
+		}
+		b.plain.SetS3EnableDualstack(false)
+	}
 	return b, nil
 }
 
 type s3Bucket struct {
-	client *minio.Client
+	client *minio.Client                // uses Amazon's dual-stack names
+	plain  *minio.Client                // nil unless the endpoint is a plain name of Amazon
+	chosen atomic.Pointer[minio.Client] // the first of the two that has worked
+
 	role   *role // nil without InstanceRole
 	bucket string
 	prefix string // empty, or ends with a slash
@@ -131,14 +139,15 @@ func (b *s3Bucket) Get(ctx context.Context, name string) (io.ReadCloser, error) 
 }
 
 func (b *s3Bucket) getFrom(ctx context.Context, name string, offset int64) (io.ReadCloser, error) {
-	if err := b.role.refresh(ctx); err != nil {
+	client, err := b.prepare(ctx)
+	if err != nil {
 		return nil, err
 	}
 	var opts minio.GetObjectOptions
 	if offset > 0 {
 		opts.Set("Range", fmt.Sprintf("bytes=%d-", offset-1)) // a range must not begin at the end
 	}
-	r, _, header, err := minio.Core{Client: b.client}.GetObject(ctx, b.bucket, b.prefix+name, opts)
+	r, _, header, err := minio.Core{Client: client}.GetObject(ctx, b.bucket, b.prefix+name, opts)
 	switch {
 	case minio.ToErrorResponse(err).Code == minio.NoSuchKey:
 		return nil, fs.ErrNotExist
@@ -188,7 +197,8 @@ func (d *download) Close() error {
 
 func (b *s3Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[archive.Object, error] {
 	return func(yield func(archive.Object, error) bool) {
-		if err := b.role.refresh(ctx); err != nil {
+		client, err := b.prepare(ctx)
+		if err != nil {
 			yield(archive.Object{}, err)
 			return
 		}
@@ -196,7 +206,7 @@ func (b *s3Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[arc
 		if after != "" {
 			opts.StartAfter = b.prefix + after
 		}
-		for o := range b.client.ListObjectsIter(ctx, b.bucket, opts) {
+		for o := range client.ListObjectsIter(ctx, b.bucket, opts) {
 			if o.Err != nil {
 				yield(archive.Object{}, b.explain(o.Err))
 				return
@@ -212,10 +222,11 @@ func (b *s3Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[arc
 }
 
 func (b *s3Bucket) Delete(ctx context.Context, name string) error {
-	if err := b.role.refresh(ctx); err != nil {
+	client, err := b.prepare(ctx)
+	if err != nil {
 		return err
 	}
-	err := b.client.RemoveObject(ctx, b.bucket, b.prefix+name, minio.RemoveObjectOptions{})
+	err = client.RemoveObject(ctx, b.bucket, b.prefix+name, minio.RemoveObjectOptions{})
 	if minio.ToErrorResponse(err).Code == minio.NoSuchKey { // Google's storage, unlike S3, minds that
 		return nil
 	}

@@ -28,7 +28,8 @@ func (b *s3Bucket) Put(ctx context.Context, name string, r io.Reader, size int64
 	if err != nil {
 		return err
 	}
-	if err := b.role.refresh(ctx); err != nil {
+	client, err := b.prepare(ctx)
+	if err != nil {
 		return err
 	}
 	opts := minio.PutObjectOptions{
@@ -36,14 +37,14 @@ func (b *s3Bucket) Put(ctx context.Context, name string, r io.Reader, size int64
 		// With a checksum, a server refuses bytes that have changed on the way. Buckets with Object
 		// Lock demand one. minio sends a large object to Google in one request, and cannot know its
 		// checksum beforehand. The store reads it back.
-		SendContentMd5:       length >= 0 || !s3utils.IsGoogleEndpoint(*b.client.EndpointURL()),
+		SendContentMd5:       length >= 0 || !s3utils.IsGoogleEndpoint(*client.EndpointURL()),
 		DisableContentSha256: true,
 		Progress:             progress{content},
 	}
 	var failed failedUpload
-	_, err = b.client.PutObject(failed.recordIn(ctx), b.bucket, b.prefix+name, body, length, opts)
+	_, err = client.PutObject(failed.recordIn(ctx), b.bucket, b.prefix+name, body, length, opts)
 	if failed.id != "" {
-		b.abort(ctx, name, failed.id)
+		b.abort(ctx, client, name, failed.id)
 	}
 	return b.explain(err)
 }
