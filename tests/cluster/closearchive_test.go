@@ -141,6 +141,14 @@ func TestCallsEndWhileCloseUploads(t *testing.T) {
 		if h := db.Status().Health; h.State != replkv.Unavailable || !errors.Is(db.Ready(ctx), replkv.ErrClosed) {
 			t.Errorf("a store that is closing is %v, want it unavailable and not ready", h)
 		}
+		if err := db.Err(); err != replkv.ErrClosed {
+			t.Errorf("after calls have returned ErrClosed, Err returns %v, want ErrClosed", err)
+		}
+		select {
+		case <-db.Done():
+			t.Error("Done is closed during the upload, want it open, because programs then exit")
+		default:
+		}
 	})
 }
 
