@@ -14,6 +14,15 @@ func (s *Store) Pressure() float64 {
 	return e.Pressure()
 }
 
+// backlog returns how many bytes Pebble has yet to compact. It is 0 while Pebble rests, because
+// waiting would not reduce them.
+func (s *Store) backlog() int64 {
+	if e := s.eng.Load(); e != nil && e.Working() {
+		return e.Uncompacted()
+	}
+	return 0
+}
+
 // Pace returns how long to pause after an entry that took the given time.
 func (s *Store) Pace(took time.Duration) time.Duration { return pace(took, s.Pressure()) }
 

@@ -7,7 +7,9 @@ import (
 	"path"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -21,6 +23,8 @@ import (
 type smallDisk struct {
 	*disk.Mem
 	total int64
+	// compactionDelay is how long a compaction takes for each table that it writes.
+	compactionDelay atomic.Int64
 
 	mu    sync.Mutex // protects the fields below and those of the inodes, and is held while names change
 	free  int64
@@ -124,6 +128,9 @@ func (d *smallDisk) open(name string, truncate bool, open func() (vfs.File, erro
 }
 
 func (d *smallDisk) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	if c == "pebble-compaction" {
+		time.Sleep(time.Duration(d.compactionDelay.Load()))
+	}
 	return d.open(name, true, func() (vfs.File, error) { return d.Mem.Create(name, c) })
 }
 

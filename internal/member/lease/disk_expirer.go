@@ -32,6 +32,7 @@ type expiring interface {
 	runningTime(term uint64) (millis uint64, ok bool)
 	deadlines(ctx context.Context, from leasetable.Deadline, visit func(leasetable.Listing) bool) error
 	mayExpire(keys, keyBytes uint64) bool
+	paceExpiry(ctx context.Context)
 	// expire commits an entry, even if due is empty. It reports whether that has ended a lease.
 	expire(ctx context.Context, term uint64, due []leasetable.Deadline) (ended bool)
 	anyOnDisk() bool
@@ -188,6 +189,7 @@ func (t *diskTerm) firstDeadline() uint64 {
 // run proposes rounds until ctx is done.
 func (x *expirer) run(ctx context.Context) {
 	for ctx.Err() == nil {
+		x.disk.paceExpiry(ctx)
 		r, idle := x.next()
 		switch {
 		case r == nil:

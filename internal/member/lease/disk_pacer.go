@@ -146,15 +146,7 @@ func (p *Pacer) Await(ctx, limit context.Context, l *Load) (*Turn, error) {
 }
 
 func pauseLimit(ctx, limit context.Context, ttl time.Duration) time.Duration {
-	pause := min(longestPause, ttl/ttlShare)
-	deadline, ok := ctx.Deadline()
-	if !ok {
-		deadline, ok = limit.Deadline()
-	}
-	if ok {
-		pause = min(pause, time.Until(deadline)/deadlineShare)
-	}
-	return pause
+	return min(longestPause, ttl/ttlShare, wait.TimeLeft(ctx, limit)/deadlineShare)
 }
 
 // join queues a write in the class to which it adds most, among those that are behind.

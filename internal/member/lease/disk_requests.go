@@ -26,6 +26,8 @@ func (l *Leases) runningTime(term uint64) (uint64, bool) { return l.cfg.Node.Run
 
 func (l *Leases) mayExpire(keys, keyBytes uint64) bool { return l.cfg.Room.MayExpire(keys, keyBytes) }
 
+func (l *Leases) paceExpiry(ctx context.Context) { l.cfg.Room.PaceExpiry(ctx) }
+
 // readRows returns when ctx is done, even if the disk hangs.
 func readRows[T any](ctx context.Context, l *Leases, read func(leasetable.Rows) (T, error)) (T, error) {
 	return wait.Offload(ctx, l.cfg.Ctx, l.cfg.Readers, func() (T, error) {

@@ -37,9 +37,14 @@ func (q *Quota) Admit(ctx context.Context, batch []Request) Reservation {
 		return Reservation{}
 	}
 	limit := q.cfg.Limit(ctx)
+	var deleted int64
 	for r := range pending(batch) {
 		r.need, r.Err = q.cost(ctx, limit, r.Op)
+		if !r.need.grows {
+			deleted += r.need.bytes
+		}
 	}
+	q.paceDeletion(ctx, limit, deleted)
 	reservation, err := q.awaitRoom(ctx, limit, batch)
 	for r := range pending(batch) {
 		if r.need.bytes > 0 {

@@ -15,6 +15,7 @@
 // and half of what is left beyond that. The expiry of keys with a TTL waits whenever a deletion would be refused. The keys
 // of a lease from Grant can always be deleted, because the space for that is set aside when they are written. With less
 // than about 2.5 GiB free, a member reads the keys of a range once more before it deletes them, to learn the cost.
+// A deletion waits for up to a second while compactions are too far behind; see pace.go.
 //
 // Every member has to apply a deletion, also one in a Txn that writes. So the fullest disk of a voter decides, and a large
 // deletion may wait for up to three seconds. A remote client's other writes, such as the release of a lock, wait behind

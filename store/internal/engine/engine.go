@@ -28,12 +28,14 @@ type Engine struct {
 	closeErr     error
 	stalled      atomic.Bool
 	depth        atomic.Int32    // number of sublevels in level 0
+	level0       atomic.Int64    // size of the tables in level 0
 	live         atomic.Int64    // size of the files that contain the current data
-	due          atomic.Bool     // whether the two fields above are about to be updated
+	due          atomic.Bool     // whether the three fields above are about to be updated
 	measuring    wait.Lock       // prevents an older measurement from replacing a newer one
 	flattened    pebble.TableNum // the table that flatten chose last; guarded by measuring
 	tables       atomic.Int64    // number of tables created by flushes and compactions since the engine was opened
 	unflushed    unflushed
+	jobs         jobs
 	failed       *failure
 	workers      *wait.Pool // for WhileWell
 	endWorkers   func()

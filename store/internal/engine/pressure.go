@@ -44,7 +44,7 @@ func (e *Engine) measure() {
 	}()
 }
 
-// MeasureNow updates Pressure and LiveSize, and waits for that.
+// MeasureNow updates Pressure, Uncompacted and LiveSize, and waits for that.
 func (e *Engine) MeasureNow() error {
 	e.measuring.Lock()
 	defer e.measuring.Unlock()
@@ -52,6 +52,7 @@ func (e *Engine) MeasureNow() error {
 	return e.WhileWell(func() error {
 		m := e.DB.Metrics()
 		e.depth.Store(m.Levels[0].Sublevels)
+		e.level0.Store(m.Levels[0].TablesSize)
 		// BlobFiles.Local omits the files that existed before Open.
 		e.live.Store(int64(m.Table.Local.LiveSize + m.BlobFiles.LiveSize))
 		if m.Levels[0].Sublevels >= stairs {

@@ -62,7 +62,7 @@ type Index struct {
 	// Only the janitor uses these.
 	cleared    uint64 // up to this revision, no rows are left in row.SpaceDeleted and row.SpaceTime
 	uncleared  error  // why cleared is behind the GC watermark, or nil
-	tombstones int64  // size of those that dropAllDeleted has written since the last compaction of them
+	tombstones int64  // size of the rows that the next compaction of dropAllDeleted has to copy
 	dropped    int64  // size of the rows that it has deleted since its last flush
 	merge      mergeProgress
 	gathered   uint64 // gathering the history before this revision has failed to save files

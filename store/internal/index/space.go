@@ -113,6 +113,7 @@ func (x *Index) dropAllDeleted(ctx context.Context, watermark uint64) error {
 		room := Room{Free: x.room().Free - 2*margin.Last} // the compaction needs the rest
 		return room.mayFree(x.tombstones + maxTombstoneBytes)
 	}
+	x.tombstones = max(x.tombstones, x.eng.Uncompacted()) // that compaction copies these rows too
 	pace := newPacer(ctx)
 	for from := row.NumberKey(row.SpaceDeleted, x.cleared+1); from != nil && x.cleared < watermark; {
 		if fits() != nil {

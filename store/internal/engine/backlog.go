@@ -1,0 +1,43 @@
+package engine
+
+import (
+	"sync"
+	"time"
+)
+
+// Uncompacted returns the size of level 0 and of the memtables. One compaction may have to copy all
+// of that before it frees anything.
+func (e *Engine) Uncompacted() int64 { return e.level0.Load() + e.Unflushed() }
+
+// Working reports whether Pebble is flushing or compacting. Unlike Busy, it does not block, and it
+// stays true between two jobs.
+func (e *Engine) Working() bool { return e.jobs.active() }
+
+// gapBetweenJobs is how long Pebble may take to begin the next flush or compaction.
+const gapBetweenJobs = 10 * time.Millisecond
+
+// jobs tracks Pebble's flushes and compactions.
+type jobs struct {
+	mu      sync.Mutex // protects the fields below
+	running int
+	latest  time.Time // when the latest job ended
+}
+
+func (j *jobs) began() {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.running++
+}
+
+func (j *jobs) ended() {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.running--
+	j.latest = time.Now()
+}
+
+func (j *jobs) active() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.running > 0 || time.Since(j.latest) < gapBetweenJobs
+}

@@ -1,0 +1,50 @@
+package fulldisk
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"testing"
+	"time"
+
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/base/margin"
+	"github.com/replkv/replkv/internal/testkit/sweep"
+)
+
+// These tests delete long keys faster than Pebble can compact their rows.
+
+func TestExpiryLeavesRoomForSlowCompactions(t *testing.T) {
+	sweep.Heavy(t)
+	besideSlowCompactions(t, 30*time.Second, func(w *world) { w.sleep(30 * time.Second) })
+}
+
+func TestDeletionsLeaveRoomForSlowCompactions(t *testing.T) {
+	sweep.Heavy(t)
+	besideSlowCompactions(t, 24*time.Hour, func(w *world) {
+		for i := range 256 {
+			err := w.clear(fmt.Sprintf("%s%02x", dataPrefix, i))
+			if errors.Is(err, replkv.ErrQuota) {
+				return
+			}
+			w.must("ClearRange", err)
+		}
+	})
+}
+
+// besideSlowCompactions fills the disk, and then alternates between deleteSome and Compact.
+func besideSlowCompactions(t *testing.T, ttl time.Duration, deleteSome func(w *world)) {
+	play(t, 0, smallest, func(w *world) {
+		w.write(shape{keyBytes: 1000, valueBytes: 16, ttl: ttl, writers: 1, pause: 10 * time.Millisecond}, math.MaxInt64)
+		w.disks[0].compactionDelay.Store(int64(10 * time.Millisecond))
+		for range 3 {
+			deleteSome(w)
+			w.compact()
+			w.sleep(20 * time.Second)
+		}
+		// The store may recover from that, but only by chance.
+		if least := w.disks[0].usage()["(least free)"] << 10; least <= 2*margin.Last {
+			w.Fatalf("a compaction has run out of room: %d bytes were free, want more than %d", least, 2*margin.Last)
+		}
+	})
+}
