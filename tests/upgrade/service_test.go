@@ -20,19 +20,23 @@ import (
 // store. Then members fail, and new clusters are restored from before and after the upgrade. Each
 // step ends with an audit.
 func TestServiceLivesThroughUpgrade(t *testing.T) {
+	t.Parallel()
+	t.Run("v0.5.0", func(t *testing.T) { liveThroughUpgrade(t, v050, 4) })
+	t.Run("v0.6.0", func(t *testing.T) { liveThroughUpgrade(t, v060, 5) })
+}
+
+// liveThroughUpgrade starts from a release with the given format. If that is the newest format, the
+// release must also take over all that this one has written.
+func liveThroughUpgrade(t *testing.T, commit string, format uint32) {
 	const newest = uint32(command.NewestFormat)
-	op := newOperator(t, v050)
-	oldApp, nextApp := buildProgram(t, "app", v050), buildProgram(t, "app", checkout)
+	op := newOperator(t, commit)
+	oldApp, nextApp := buildProgram(t, "app", commit), buildProgram(t, "app", checkout)
 	s := newSite(*op, "production")
 	s.open(oldApp)
 	s.carryOn("started")
-	s.awaitFormat(4)
+	s.awaitFormat(format)
 
-	backup := filepath.Join(t.TempDir(), "before-upgrade.backup")
-	backedUp := moment{from: time.Now()}
-	s.command(s.next, "backup", backup)
-	backedUp.to = time.Now()
-	s.carryOn("backed up")
+	backup, backedUp := s.backUp()
 	before := time.Now()
 
 	for _, m := range s.Members {
@@ -41,13 +45,15 @@ func TestServiceLivesThroughUpgrade(t *testing.T) {
 	}
 	c := s.Members[2]
 	s.replace(c, oldApp)
-	s.refused("unknown to c", s.next, "upgrade", "-e", s.Members[0].Addr)
+	if format < newest {
+		s.refused("unknown to c", s.next, "upgrade", "-e", s.Members[0].Addr)
+	}
 	s.command(s.next, "member", "lead", c.ID)
 	s.carryOn("went back with c, which leads")
 	s.replace(c, nextApp)
 	s.carryOn("rolled out again")
 
-	s.awaitFormat(4)
+	s.awaitFormat(format)
 	unraised := s.revision()
 	s.until(raised, s.next, "upgrade")
 	raisedBy := s.revision()
@@ -69,13 +75,17 @@ func TestServiceLivesThroughUpgrade(t *testing.T) {
 	s.carryOn("wiped a follower")
 	s.command(s.next, "member", "lead", wiped.ID) // so that keys expire by its copy of the leases
 	s.carryOn("made the wiped member the leader")
-	s.endTraffic()
 
 	restores := []restore{
-		{"archive-before", s.next, nextApp, 4, moment{before, before}, []string{s.archive, "--at", before.Format(time.RFC3339Nano)}},
+		{"archive-before", s.next, nextApp, format, moment{before, before}, []string{s.archive, "--at", before.Format(time.RFC3339Nano)}},
 		{"archive-after", s.next, nextApp, newest, moment{after, after}, []string{s.archive, "--at", after.Format(time.RFC3339Nano)}},
-		{"backup-with-old-release", s.old, oldApp, 4, backedUp, []string{backup}},
+		{"backup-with-old-release", s.old, oldApp, format, backedUp, []string{backup}},
 	}
+	if format == newest {
+		restores = append(restores, s.goBack(oldApp, format)...)
+	}
+	s.endTraffic()
+
 	restored := map[*site]kv.Revision{}
 	for _, r := range restores {
 		successor, rev := s.restore(r)
@@ -88,6 +98,31 @@ func TestServiceLivesThroughUpgrade(t *testing.T) {
 	for successor, rev := range restored {
 		successor.finalAudit()
 		successor.wantExpiryAcross("the restore", rev, rev)
+	}
+}
+
+// backUp returns the file of a new backup, and when it was taken.
+func (s *site) backUp() (string, moment) {
+	file := filepath.Join(s.t.TempDir(), "site.backup")
+	taken := moment{from: time.Now()}
+	s.command(s.next, "backup", file)
+	taken.to = time.Now()
+	s.carryOn("backed up")
+	return file, taken
+}
+
+// goBack returns all members and their workers to the old release. The results restore, with that
+// release, a backup and an archive that this one has written.
+func (s *site) goBack(oldApp string, format uint32) []restore {
+	backup, backedUp := s.backUp()
+	at := time.Now()
+	for _, m := range s.Members {
+		s.replace(m, oldApp)
+		s.carryOn("went back with " + m.ID)
+	}
+	return []restore{
+		{"new-backup-with-old-release", s.old, oldApp, format, backedUp, []string{backup}},
+		{"new-archive-with-old-release", s.old, oldApp, format, moment{at, at}, []string{s.archive, "--at", at.Format(time.RFC3339Nano)}},
 	}
 }
 
