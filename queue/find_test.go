@@ -172,7 +172,7 @@ func TestSearchFindsOtherJobs(t *testing.T) {
 		must(t, q.Cancel(ctx, failed))
 
 		// These IDs are from older releases. The last looks like a new one.
-		for _, id := range []string{"00000001ABCDEFGHIJKLMNOPQR", "E", "RABCDEFGHIJKLMNOPQRSTUVWXY"} {
+		for _, id := range []string{"00000001ABCDEFGHIJKLMNOPQR", "E", "JABCDEFGHIJKLMNOPQRSTUVWXY"} {
 			_, err := q.Store.Txn(ctx, kv.Txn{Then: []kv.Op{kv.SetOp("q/values/"+id, []byte(`"old"`)),
 				kv.SetOp("q/waiting/ready/19990101T000000.000000000/"+id, nil), kv.SetOp("q/moved/"+id, []byte("values/"+id))}})
 			must(t, err)

@@ -15,18 +15,19 @@ import (
 // The ID of a job from Enqueue says where the job waits first, so that no further key is needed to
 // find it. Its numbers are in base 36:
 //
-//	1 character     readyMark or delayedMark
-//	9 characters    the time in the job's first key, in milliseconds since 1970
-//	4 characters    a counter, which keeps the jobs of one process in order within a millisecond
-//	12 characters   60 random bits
+//	1 character     jobMark
+//	4 characters    a counter, which keeps the jobs of one process in order if their times are equal
+//	7 characters    the seconds since 1970 in the job's first key, doubled, plus 1 if it is delayed
+//	6 characters    the nanoseconds of that time
+//	8 characters    40 random bits
 //
 // An ID from an older release may look like this by chance. Its job is then not under the derived
 // key, which only costs the search.
 const (
 	idLength      = 26
-	readyMark     = 'R'
-	delayedMark   = 'W'
-	timeDigits    = 9
+	jobMark       = 'J'
+	secondDigits  = 7
+	nanoDigits    = 6
 	counterDigits = 4
 	counterEnd    = 36 * 36 * 36 * 36
 )
@@ -35,7 +36,7 @@ const (
 type sequence struct {
 	mu      sync.Mutex
 	counter int64
-	// notBefore is a millisecond after the counter began again at 0. Jobs count as added no sooner,
+	// notBefore is a nanosecond after the counter began again at 0. Jobs count as added no sooner,
 	// or they would overtake those with the last numbers.
 	notBefore time.Time
 }
@@ -56,7 +57,7 @@ func (s *sequence) next() (time.Time, int64) {
 	n := s.counter
 	s.counter = (n + 1) % counterEnd
 	if s.counter == 0 {
-		s.notBefore = now.Add(time.Millisecond)
+		s.notBefore = now.Add(time.Nanosecond)
 	}
 	return now, n
 }
@@ -64,31 +65,37 @@ func (s *sequence) next() (time.Time, int64) {
 // newID returns the ID for a job that Enqueue adds at this moment.
 func newID(delay time.Duration) string {
 	due, n := enqueued.next()
-	mark := byte(readyMark)
+	due = due.Add(max(delay, 0))
+	seconds := 2 * uint64(max(due.Unix(), 0))
 	if delay > 0 {
-		mark = delayedMark
-		due = due.Add(delay).Add(time.Millisecond - 1) // rounds up, so that the job does not run early
+		seconds++
 	}
-	id := append(make([]byte, 0, idLength), mark)
-	id = appendBase36(id, uint64(max(due.UnixMilli(), 0)), timeDigits)
+	id := append(make([]byte, 0, idLength), jobMark)
 	id = appendBase36(id, uint64(n), counterDigits)
+	id = appendBase36(id, seconds, secondDigits)
+	id = appendBase36(id, uint64(due.Nanosecond()), nanoDigits)
 	return withRandomEnd(id)
 }
 
 // firstKey returns the waiting key that Enqueue has given a job, or "" if the ID does not tell.
 func firstKey(id string) string {
-	if len(id) != idLength || (id[0] != readyMark && id[0] != delayedMark) {
+	if len(id) != idLength || id[0] != jobMark {
 		return ""
 	}
-	millis, err := strconv.ParseUint(id[1:1+timeDigits], 36, 63)
+	due := id[1+counterDigits:]
+	seconds, err := strconv.ParseUint(due[:secondDigits], 36, 63)
+	if err != nil {
+		return ""
+	}
+	nanos, err := strconv.ParseUint(due[secondDigits:][:nanoDigits], 36, 63)
 	if err != nil {
 		return ""
 	}
 	folder := readyKeys
-	if id[0] == delayedMark {
+	if seconds%2 == 1 {
 		folder = delayedKeys
 	}
-	return folder + stamp(time.UnixMilli(int64(millis))) + "/" + id
+	return folder + stamp(time.Unix(int64(seconds/2), int64(nanos))) + "/" + id
 }
 
 // appendBase36 appends a number with a fixed width, so that numbers sort correctly.

@@ -22,10 +22,10 @@ func TestIDNamesTheFirstKey(t *testing.T) {
 			}
 			late := p.due.Sub(time.Now().Add(max(delay, 0)))
 			switch {
-			case delay <= 0 && (p.state() != Ready || late > 0 || late <= -time.Millisecond):
-				t.Errorf("delay %v: the job is %s and due in %v, want it ready since less than 1 ms", delay, p.state(), late)
-			case delay > 0 && (p.state() != Delayed || late < 0 || late >= time.Millisecond):
-				t.Errorf("delay %v: the job is %s and due %v late, want it delayed and less than 1 ms late", delay, p.state(), late)
+			case delay <= 0 && (p.state() != Ready || late != 0):
+				t.Errorf("delay %v: the job is %s and due in %v, want it ready and due at once", delay, p.state(), late)
+			case delay > 0 && (p.state() != Delayed || late != 0):
+				t.Errorf("delay %v: the job is %s and due %v late, want it delayed and on time", delay, p.state(), late)
 			}
 		}
 	})

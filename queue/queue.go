@@ -89,7 +89,7 @@ func optionsOf(opts []Option) (o options) {
 	return o
 }
 
-// Delay makes a job wait for d before it runs. The time is rounded up to a whole millisecond.
+// Delay makes a job wait for d before it runs.
 func Delay(d time.Duration) Option { return func(o *options) { o.delay = d } }
 
 // Dedup adds the job only if no job with the same key was added during the last window, whether or
