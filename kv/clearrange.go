@@ -109,6 +109,10 @@ func (c *clearing) pass(ctx context.Context) (listed int, err error) {
 func (c *clearing) deleteRest(ctx context.Context, size int) (mayFit bool, err error) {
 	err = c.delete(ctx, c.whole)
 	c.done = err == nil
+	_, hasOutcome := errors.AsType[*Error](err)
+	if !hasOutcome && (errors.Is(err, ErrPermissionDenied) || errors.Is(err, ErrInvalidArgument)) {
+		return false, nil // the refusal of a wrapper
+	}
 	if !blamesWrites(err) && !errors.Is(err, ErrQuota) {
 		return false, err
 	}

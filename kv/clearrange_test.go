@@ -146,3 +146,28 @@ func TestClearRangeNeedsRightsOnlyWhereKeysAre(t *testing.T) {
 		refused[kv.DeleteResult](t, kv.ErrPermissionDenied)(kv.ClearRange(t.Context(), restricted, kv.All()))
 	})
 }
+
+// refusesOpenRanges is an application's guard against deleting everything by mistake.
+type refusesOpenRanges struct {
+	kv.KV
+	refusal error
+}
+
+func (s refusesOpenRanges) DeleteRange(ctx context.Context, r kv.Range, opts ...kv.DeleteOption) (kv.DeleteResult, error) {
+	if _, _, open := r.Bounds(); open {
+		return kv.DeleteResult{}, fmt.Errorf("the range is open: %w", s.refusal)
+	}
+	return s.KV.DeleteRange(ctx, r, opts...)
+}
+
+func TestClearRangeThroughAGuard(t *testing.T) {
+	onBoth(t, func(t *testing.T, s kv.KV) {
+		for _, refusal := range []error{kv.ErrPermissionDenied, kv.ErrInvalidArgument} {
+			addKeys(t, s, "key", 5)
+			res, err := kv.ClearRange(t.Context(), refusesOpenRanges{s, refusal}, kv.All())
+			if res.Deleted != 5 || err != nil {
+				t.Errorf("ClearRange deleted %d keys and returned %v, want 5 and nil", res.Deleted, err)
+			}
+		}
+	})
+}
