@@ -5,6 +5,7 @@ import (
 	"iter"
 	"slices"
 	"strings"
+	"time"
 )
 
 // Lookup returns the record that has this value in an index, or ErrNotFound. If several records
@@ -135,6 +136,7 @@ func (t IndexedTable[T]) search(ctx context.Context, index string, r Range, opts
 	if _, err := txScanOptions(r, []ScanOption{Limit(o.Limit)}); err != nil {
 		return nil, err
 	}
+	began := time.Now()
 	rev, err := t.Store.Revision(ctx, readOption(func(to *ReadOptions) { *to = o.ReadOptions }))
 	if err != nil {
 		return nil, err
@@ -147,7 +149,7 @@ func (t IndexedTable[T]) search(ctx context.Context, index string, r Range, opts
 	var prefetch func([]string) error
 	linearizable := o.ReadOptions == ReadOptions{}
 	if linearizable { // prefetch may need a quorum
-		prefetch = func(keys []string) error { return from.prefetch(tx, keys) }
+		prefetch = (&prefetcher{from: from, tx: tx, quorum: time.Since(began)}).fetch
 		tx.expect([]string{t.listKey()}) // this Get shows whether the store reads ahead
 	}
 	s, err := t.searchIn(tx, index, r, o, prefetch)

@@ -33,25 +33,6 @@ func (p *pinned) Get(ctx context.Context, key string) (Item, error) {
 	return p.s.Get(ctx, key, p.at...)
 }
 
-// prefetch reads the keys for the next Gets. tx reads from p, and belongs to one loop. If the store
-// does not read ahead, prefetch uses a GetMany, which needs a quorum.
-func (p *pinned) prefetch(tx *ReadTx, keys []string) (err error) {
-	if !tx.storeReadsAhead() {
-		p.fetched, err = p.s.GetMany(tx.ctx, keys...)
-		return err
-	}
-	p.fetched = nil
-	fetched := make(map[string]Item, len(keys))
-	tx.expect(keys)
-	for _, key := range keys {
-		if fetched[key], err = optional(tx.Get(key)); err != nil {
-			return err
-		}
-	}
-	p.fetched = fetched
-	return nil
-}
-
 func (p *pinned) Scan(ctx context.Context, r Range, o ScanOptions) iter.Seq2[Item, error] {
 	o.AtLeast, o.Revision = p.rev, p.rev
 	return p.s.Scan(ctx, r, scanOption(func(to *ScanOptions) { *to = o }))

@@ -2,6 +2,9 @@ package kv
 
 import (
 	"context"
+	"maps"
+	"math"
+	"time"
 
 	"github.com/replkv/replkv/internal/base/readat"
 )
@@ -41,4 +44,76 @@ func (t *ReadTx) contextOfGet(key string) context.Context {
 		return t.loop.ctx
 	}
 	return t.ctx
+}
+
+// A wrapper of the store may make each call costly, for example with a rate limit. A prefetcher
+// assumes that if timedGets Gets that began no batch have each taken costlyGet.
+const (
+	timedGets = 3
+	costlyGet = 100 * time.Microsecond
+)
+
+// prefetcher reads the records of a linearizable search ahead of its Gets.
+type prefetcher struct {
+	from    *pinned
+	tx      *ReadTx       // reads from, and belongs to one loop
+	quorum  time.Duration // how long the search has waited for its revision
+	getCost time.Duration // of each Get, if they are costly; otherwise 0
+	failed  bool          // a GetMany in place of costly Gets has failed
+}
+
+// fetch reads the keys for the next Gets. It prefers a Get for each, which needs no quorum.
+func (p *prefetcher) fetch(keys []string) (err error) {
+	if !p.tx.storeReadsAhead() {
+		p.from.fetched, err = p.from.s.GetMany(p.tx.ctx, keys...)
+		return err
+	}
+	p.from.fetched = nil
+	fetched := make(map[string]Item, len(keys))
+	p.tx.expect(keys)
+	timed := 0
+	fastest := time.Duration(math.MaxInt64)
+	for i, key := range keys {
+		if p.getManyIfFaster(keys[i:], fetched) {
+			break
+		}
+		if fastest < costlyGet {
+			fetched[key], err = optional(p.tx.Get(key))
+		} else {
+			began := time.Now()
+			batches := p.tx.loop.Batches()
+			fetched[key], err = optional(p.tx.Get(key))
+			fastest = min(fastest, time.Since(began))
+			if p.tx.loop.Batches() == batches {
+				timed++
+			}
+		}
+		if err != nil {
+			return err
+		}
+		if timed >= timedGets && fastest >= costlyGet {
+			p.getCost = fastest
+		}
+	}
+	p.from.fetched = fetched
+	return nil
+}
+
+// getManyIfFaster adds the keys to fetched, unless it returns false. It waits at most a second
+// longer than the Gets would take, because through a wrapper that adds Local, there may be no
+// quorum.
+func (p *prefetcher) getManyIfFaster(keys []string, fetched map[string]Item) bool {
+	saved := p.getCost * time.Duration(len(keys)-1)
+	if p.failed || saved <= p.quorum {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(p.tx.ctx, saved+time.Second)
+	defer cancel()
+	items, err := p.from.s.GetMany(ctx, keys...)
+	if err != nil {
+		p.failed = true
+		return false
+	}
+	maps.Copy(fetched, items)
+	return true
 }

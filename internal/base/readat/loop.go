@@ -29,6 +29,7 @@ type Loop struct {
 	accepted bool   // see Accepted
 	batch    *batch // may be nil
 	size     int    // of the next batch; 0 means firstSize
+	batches  int    // see Batches
 }
 
 type loopKey struct{}
@@ -80,6 +81,13 @@ func (l *Loop) Accepted() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.accepted
+}
+
+// Batches returns how many batches stores have begun to read.
+func (l *Loop) Batches() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.batches
 }
 
 // IsLaterKey reports whether key is the loop's current one, but not the first that it expects.
@@ -171,6 +179,7 @@ func (l *Loop) begin(from Source, key string) (*batch, []string) {
 		keys[i] = prefix + l.keys[at+i]
 	}
 	l.batch = &batch{from: from, prefix: prefix, first: at, end: at + len(keys), next: at}
+	l.batches++
 	return l.batch, keys
 }
 
