@@ -132,6 +132,7 @@ func (t IndexedTable[T]) position(name string) int {
 // The keys below IndexPrefix are:
 //
 //	list                        the indexList
+//	list + a zero byte          see indexplace.go
 //	rows/NAME/VALUE + KEY       a row of an index; its value is empty
 //	rows/NAME/VALUE             a row of a unique index; its value is KEY
 //	leases/...                  see ttlLeases

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	mathrand "math/rand/v2"
 	"slices"
 )
 
@@ -17,9 +16,6 @@ import (
 type indexList struct {
 	Indexes   []listedIndex `json:"indexes"`
 	CursorKey []byte        `json:"cursorKey"` // encrypts the cursors of Page
-	// Placeholder is true if the list has no indexes, and counts as absent once the table is empty.
-	// See holdPlace.
-	Placeholder bool `json:"placeholder,omitempty"`
 
 	fresh   bool // the table is empty, and the list is not stored yet
 	missing bool // the table has records, but no list
@@ -59,21 +55,17 @@ func (t IndexedTable[T]) readList(tx txReader) (*indexList, error) {
 		if l.decode(item.Value) != nil || len(l.CursorKey) != cursorKeyBytes {
 			return nil, notDone("", fmt.Errorf("%w: key %q is not a list of indexes; delete it and call Build, or choose another IndexPrefix", ErrCorrupt, t.listKey()))
 		}
-		if !l.Placeholder {
-			return l, nil
-		}
-	} else if errors.Is(err, ErrNotFound) {
-		l.CursorKey = make([]byte, cursorKeyBytes)
-		rand.Read(l.CursorKey)
-	} else {
+		return l, nil
+	}
+	if !errors.Is(err, ErrNotFound) {
 		return nil, err
 	}
+	l.CursorKey = make([]byte, cursorKeyBytes)
+	rand.Read(l.CursorKey)
 	if found, err := t.hasRecords(tx); found || err != nil {
-		l.missing = !l.Placeholder
-		l.Placeholder = false // a caller that writes the list has added an index
+		l.missing = true
 		return l, err
 	}
-	l.Placeholder = false
 	l.fresh = true
 	for _, x := range t.Indexes {
 		if !x.Dormant {
@@ -99,39 +91,6 @@ func (t IndexedTable[T]) hasRecords(tx txReader) (bool, error) {
 		return err == nil, err
 	}
 	return false, nil
-}
-
-// witnessChoice is how many records at one end of a table holdPlace looks at.
-const witnessChoice = 16
-
-// holdPlace is for a transaction that adds a record to a table without a list. It keeps tx from
-// committing after the table has been emptied, for example by ClearRange. The first record must
-// come with the list, or the declared indexes would not be ready, and a unique index would accept
-// duplicates.
-//
-// So tx depends on one record, the witness, not being deleted. Any choice fails often in some table
-// whose records are short-lived. So each attempt takes a random end of the table, and tx also
-// stores a placeholder for the list. Later writes depend on that, and need no witness.
-//
-// A program that declares no index needs neither, because a list without indexes has the same
-// effect as none.
-func (t IndexedTable[T]) holdPlace(tx *Tx, l *indexList) error {
-	if !slices.ContainsFunc(t.Indexes, func(x Index[T]) bool { return !x.Dormant }) {
-		return nil
-	}
-	end := scanOption(func(o *ScanOptions) { o.Reverse = mathrand.IntN(2) == 0 })
-	var records []Item
-	for item, err := range (snapshotTx{&tx.ReadTx}).Scan(All().under(t.Prefix), end, Limit(witnessChoice), KeysOnly()) {
-		if err != nil {
-			return err
-		}
-		records = append(records, item)
-	}
-	if len(records) > 0 { // otherwise hasRecords has found a write of tx, and tx depends on the range before that
-		tx.requireAlive(records[len(records)/2])
-	}
-	l.missing = false
-	return t.writeList(tx, &indexList{CursorKey: l.CursorKey, Placeholder: true})
 }
 
 func (t IndexedTable[T]) writeList(tx *Tx, l *indexList) error {

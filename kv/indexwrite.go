@@ -193,7 +193,7 @@ func (t IndexedTable[T]) apply(tx *Tx, indexes upkeep[T], w *recordWrite[T]) (ol
 		return old, true, nil
 	}
 	if indexes.list.missing && !w.delete && old.CreateRevision == 0 { // otherwise tx depends on the stored record
-		if err := t.holdPlace(tx, indexes.list); err != nil {
+		if err := t.holdPlace(tx); err != nil {
 			return old, false, err
 		}
 	}

@@ -15,6 +15,14 @@ type owned struct {
 	kv.Snapshot
 	owner  kv.KV
 	reruns reruns
+	setup  *kv.Txn // nil in a View
+}
+
+// AddSetup names two steps of a Tx that package kv has added, and needs only once. If the store
+// refuses the Tx as too large, Update commits these steps alone, and runs its function again.
+func (o owned) AddSetup(c kv.Compare, op kv.Op) {
+	o.setup.If = append(o.setup.If, c)
+	o.setup.Then = append(o.setup.Then, op)
 }
 
 // ExplainEnd is for the reads and writes of a Tx whose context is done.
