@@ -183,6 +183,11 @@ func (t IndexedTable[T]) enlist(ctx context.Context) (indexes []enlisted[T], rev
 		if indexes, err = t.enlistedIn(tx, l); err != nil || !changed {
 			return err
 		}
+		if l.missing {
+			if err := tx.Delete(t.placeholderKey()); err != nil {
+				return err
+			}
+		}
 		return t.writeList(tx, l)
 	})
 	return slices.DeleteFunc(indexes, func(x enlisted[T]) bool { return x.Dormant && !x.Built }), rev, err

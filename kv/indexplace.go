@@ -11,7 +11,7 @@ import (
 //
 // The first such insert depends on one record, the witness, not being deleted. Any choice fails
 // often in some table whose records are short-lived. So that insert also stores a placeholder, on
-// which later inserts depend instead. Once a list exists, the placeholder has no effect.
+// which later inserts depend instead. It has no effect beside a list, and Build deletes it.
 
 // placeholderKey directly follows the list's key, so that one comparison covers both. Under the
 // list's own key, a placeholder would keep v0.6.0 from listing the indexes of an emptied table.
