@@ -146,3 +146,25 @@ func TestIndexesBesideFormat2(t *testing.T) {
 		t.Errorf("Build has returned %v, and the earlier release's write %s", err, got)
 	}
 }
+
+// TestV060IndexesEmptiedTable lets this release write to a table whose index was never built. Once
+// the table is empty, the first record of v0.6.0 must make the index ready.
+func TestV060IndexesEmptiedTable(t *testing.T) {
+	if os.Getenv("REPLKV_UPGRADE") == "" {
+		t.Skip("set REPLKV_UPGRADE=1 to run this test")
+	}
+	t.Parallel()
+	db := replkvtest.Open(t)
+	ctx := t.Context()
+	old := startProgram(t, db, "tables", v060)
+	_, err := kv.Table[string]{Store: db, Prefix: "t/"}.Set(ctx, "a", "v")
+	must(t, err)
+	table := kv.IndexedTable[string]{Store: db, Prefix: "t/", Indexes: []kv.Index[string]{{Name: "x", Values: strings.Fields}}}
+	_, err = table.Set(ctx, "b", "v")
+	must(t, err)
+	for _, step := range [][2]string{{"x delete a", "[]"}, {"x delete b", "[]"}, {"x set c v", "[]"}, {"x find v", "[c]"}} {
+		if got := old(step[0]); got != step[1] {
+			t.Fatalf("v0.6.0 answers %q with %s, want %s", step[0], got, step[1])
+		}
+	}
+}
