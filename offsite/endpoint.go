@@ -13,10 +13,15 @@ import (
 
 // An endpoint of Amazon has two names, and neither works everywhere. The plain name has no IPv6
 // address, and the private DNS of a VPC endpoint may not cover the dual-stack name. So a bucket
-// that is given the plain name keeps the first of the two with which it can list.
+// that is given the plain name keeps the first of the two with which a request succeeds.
 
-// plainHeadStart is how long the plain name is tried alone.
-const plainHeadStart = time.Second
+const (
+	// plainHeadStart is how long the plain name is tried alone.
+	plainHeadStart = time.Second
+	// afterRefusal is how long a name is still tried once the other has refused to list. The
+	// credentials may allow the call all the same, so a silent name must not use up its time.
+	afterRefusal = 5 * time.Second
+)
 
 // isPlainAmazon reports whether minio would replace the endpoint with its dual-stack name.
 func isPlainAmazon(endpoint url.URL) bool {
@@ -44,11 +49,14 @@ func (b *s3Bucket) chooseName(ctx context.Context) *minio.Client {
 	defer cancel()
 	try := func(c *minio.Client) (refused bool) {
 		err := b.probe(ctx, c)
+		b.keepName(c, err)
+		refused = minio.ToErrorResponse(err).Code != ""
 		if err == nil {
-			b.chosen.CompareAndSwap(nil, c)
 			cancel()
+		} else if refused {
+			time.AfterFunc(atMostShare(ctx, afterRefusal, 2), cancel)
 		}
-		return minio.ToErrorResponse(err).Code != ""
+		return refused
 	}
 	var plainRefused bool
 	plainDone := make(chan struct{})
@@ -56,13 +64,9 @@ func (b *s3Bucket) chooseName(ctx context.Context) *minio.Client {
 		defer close(plainDone)
 		plainRefused = try(b.plain)
 	}()
-	headStart := plainHeadStart
-	if deadline, ok := ctx.Deadline(); ok {
-		headStart = min(headStart, time.Until(deadline)/4) // two more requests may follow
-	}
 	select {
 	case <-plainDone:
-	case <-time.After(headStart):
+	case <-time.After(atMostShare(ctx, plainHeadStart, 4)): // two more requests may follow
 	}
 	dualStackRefused := ctx.Err() == nil && try(b.client)
 	<-plainDone
@@ -70,6 +74,21 @@ func (b *s3Bucket) chooseName(ctx context.Context) *minio.Client {
 		return cmp.Or(b.chosen.Load(), b.client)
 	}
 	return cmp.Or(b.chosen.Load(), b.plain)
+}
+
+// atMostShare limits d to 1/share of the time until the deadline of ctx.
+func atMostShare(ctx context.Context, d, share time.Duration) time.Duration {
+	if deadline, ok := ctx.Deadline(); ok {
+		return min(d, time.Until(deadline)/share)
+	}
+	return d
+}
+
+// keepName chooses c if its request is the first that has succeeded.
+func (b *s3Bucket) keepName(c *minio.Client, err error) {
+	if err == nil {
+		b.chosen.CompareAndSwap(nil, c)
+	}
 }
 
 // probe returns nil if c can list the archive.

@@ -136,3 +136,53 @@ func TestErrorNamesRegion(t *testing.T) {
 		}
 	}
 }
+
+func denyListings(req *http.Request) (*http.Response, error) {
+	if req.URL.Query().Has("list-type") {
+		return deny(req)
+	}
+	return accept(req)
+}
+
+func TestCredentialsThatMayNotList(t *testing.T) {
+	for network, transport := range map[string]transportFunc{
+		"both names work":            denyListings,
+		"only IPv6":                  byName(unreachable, denyListings),
+		"IPv4 is dropped":            byName(silence, denyListings),
+		"a VPC without the internet": byName(denyListings, silence),
+	} {
+		t.Run(network, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				for _, name := range []string{"Put", "Get", "Delete"} {
+					var requests atomic.Int32
+					b := stubbed(t, amazon, func(req *http.Request) (*http.Response, error) {
+						requests.Add(1)
+						if err := req.Context().Err(); err != nil {
+							return nil, err
+						}
+						return transport(req)
+					})
+					if _, err := timed(t, 5*time.Second, b, methods[name]); err != nil {
+						t.Errorf("the first %s returned %v, want nil", name, err)
+					}
+					requests.Store(0)
+					_, err := timed(t, 5*time.Second, b, methods[name])
+					if n := requests.Load(); err != nil || n != 1 {
+						t.Errorf("the second %s returned %v after %d requests, want nil after 1", name, err, n)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestRefusalIsReportedIfTheOtherNameIsSilent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, transport := range []transportFunc{byName(silence, deny), byName(deny, silence)} {
+			took, err := timed(t, time.Hour, stubbed(t, amazon, transport), methods["List"])
+			if err == nil || !strings.Contains(err.Error(), "AccessDenied") || took > 10*time.Second {
+				t.Errorf("List returned %v after %v, want AccessDenied within 10s", err, took)
+			}
+		}
+	})
+}

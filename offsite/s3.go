@@ -148,6 +148,7 @@ func (b *s3Bucket) getFrom(ctx context.Context, name string, offset int64) (io.R
 		opts.Set("Range", fmt.Sprintf("bytes=%d-", offset-1)) // a range must not begin at the end
 	}
 	r, _, header, err := minio.Core{Client: client}.GetObject(ctx, b.bucket, b.prefix+name, opts)
+	b.keepName(client, err)
 	switch {
 	case minio.ToErrorResponse(err).Code == minio.NoSuchKey:
 		return nil, fs.ErrNotExist
@@ -227,6 +228,7 @@ func (b *s3Bucket) Delete(ctx context.Context, name string) error {
 		return err
 	}
 	err = client.RemoveObject(ctx, b.bucket, b.prefix+name, minio.RemoveObjectOptions{})
+	b.keepName(client, err)
 	if minio.ToErrorResponse(err).Code == minio.NoSuchKey { // Google's storage, unlike S3, minds that
 		return nil
 	}

@@ -43,6 +43,7 @@ func (b *s3Bucket) Put(ctx context.Context, name string, r io.Reader, size int64
 	}
 	var failed failedUpload
 	_, err = client.PutObject(failed.recordIn(ctx), b.bucket, b.prefix+name, body, length, opts)
+	b.keepName(client, err)
 	if failed.id != "" {
 		b.abort(ctx, client, name, failed.id)
 	}
