@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/replkv/replkv"
@@ -29,6 +30,34 @@ func TestDeletionsLeaveRoomForSlowCompactions(t *testing.T) {
 			}
 			w.must("ClearRange", err)
 		}
+	})
+}
+
+func TestShutdownWaitsForPausedDeletion(t *testing.T) {
+	sweep.Heavy(t)
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 0, smallest)
+		w.write(shape{keyBytes: 1000, valueBytes: 16, ttl: time.Hour, writers: 1, pause: 10 * time.Millisecond}, math.MaxInt64)
+		w.disks[0].compactionDelay.Store(int64(100 * time.Millisecond))
+		db := w.db()
+		for i := range 256 {
+			deleted := make(chan error, 1)
+			go func() {
+				_, err := db.DeleteRange(t.Context(), replkv.Prefix(fmt.Sprintf("%s%02x", dataPrefix, i)))
+				deleted <- err
+			}()
+			select {
+			case err := <-deleted:
+				w.must("a deletion before the first pause", err)
+			case <-time.After(50 * time.Millisecond):
+				w.must("Shutdown", db.Shutdown(t.Context()))
+				if err := <-deleted; err != nil && !errors.Is(err, replkv.ErrQuota) {
+					t.Errorf("a deletion that began before Shutdown returned %v, want nil or ErrQuota", err)
+				}
+				return
+			}
+		}
+		t.Error("no deletion has paused, want one")
 	})
 }
 

@@ -44,8 +44,9 @@ func (q *Quota) Admit(ctx context.Context, batch []Request) Reservation {
 			deleted += r.need.bytes
 		}
 	}
-	q.paceDeletion(ctx, limit, deleted)
+	paused := q.paceDeletion(ctx, limit, deleted)
 	reservation, err := q.awaitRoom(ctx, limit, batch)
+	reservation.paused = paused
 	for r := range pending(batch) {
 		if r.need.bytes > 0 {
 			r.Err = cmp.Or(err, r.refused)
@@ -108,6 +109,9 @@ func (q *Quota) refresh() {
 
 // Release ends a reservation.
 func (q *Quota) Release(c Reservation) {
+	if c.paused {
+		q.paused.count.Add(-1)
+	}
 	if c.bytes > 0 {
 		q.budget.release(c, q.cfg.Dir.State.State().Revision)
 		q.refresh()

@@ -18,6 +18,7 @@ type Reservation struct {
 	deleted int64     // the part of bytes that is for deletions
 	deep    bool      // a deletion uses more than the first quarter of the reserve
 	waits   time.Time // when the operations first asked for room
+	paused  bool      // Quota.paused counts the operations
 }
 
 // need is what an operation writes.

@@ -2,6 +2,7 @@ package quota
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/replkv/replkv/internal/base/hidden"
@@ -23,15 +24,46 @@ const (
 	roundBytes = 4 << 20
 )
 
-// PaceExpiry precedes a round of expiry, and waits like a deletion.
-func (q *Quota) PaceExpiry(ctx context.Context) { q.paceDeletion(ctx, ctx, roundBytes) }
+// pausedDeletions counts the batches that have had to pause, until they have a result.
+type pausedDeletions struct {
+	count    atomic.Int64
+	draining atomic.Bool // later batches are not counted
+}
 
-// paceDeletion waits while deletions of so many bytes would outrun the compactions. If ctx has no
-// deadline, that of limit applies.
-func (q *Quota) paceDeletion(ctx, limit context.Context, bytes int64) {
-	if bytes == 0 || !q.outrunsCompactions(bytes) {
-		return
+// Drain waits briefly for the results of the deletions that have paused so far, so that a member
+// that is shutting down does not refuse them. Ending their pauses instead could fill the disk.
+func (q *Quota) Drain(ctx context.Context) {
+	q.paused.draining.Store(true)
+	ctx, cancel := context.WithTimeout(ctx, min(2*longestPause, wait.TimeLeft(ctx, ctx)/deadlineShare))
+	defer cancel()
+	for ctx.Err() == nil && q.paused.count.Load() > 0 {
+		wait.Pause(ctx, nil, pollEvery)
 	}
+}
+
+// PaceExpiry precedes a round of expiry, and waits like a deletion.
+func (q *Quota) PaceExpiry(ctx context.Context) {
+	if q.outrunsCompactions(roundBytes) {
+		q.awaitCompactions(ctx, ctx, roundBytes)
+	}
+}
+
+// paceDeletion precedes a batch that deletes so many bytes. It reports whether q.paused counts it.
+func (q *Quota) paceDeletion(ctx, limit context.Context, bytes int64) (counted bool) {
+	if bytes == 0 || !q.outrunsCompactions(bytes) {
+		return false
+	}
+	counted = !q.paused.draining.Load()
+	if counted {
+		q.paused.count.Add(1)
+	}
+	q.awaitCompactions(ctx, limit, bytes)
+	return counted
+}
+
+// awaitCompactions waits while deletions of so many bytes would outrun the compactions. If ctx has
+// no deadline, that of limit applies.
+func (q *Quota) awaitCompactions(ctx, limit context.Context, bytes int64) {
 	pause, cancel := context.WithTimeout(ctx, min(longestPause, wait.TimeLeft(ctx, limit)/deadlineShare))
 	defer cancel()
 	for wait.Pause(pause, nil, pollEvery) == nil {

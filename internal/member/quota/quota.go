@@ -89,6 +89,7 @@ type Quota struct {
 	short atomic.Pointer[shortage] // nil if the disk has enough room for the store to grow
 
 	budget    budget
+	paused    pausedDeletions
 	longReads wait.Slots    // see pageKeys
 	applied   atomic.Int64  // bytes of entries since the latest measurement
 	step      atomic.Int64  // the margin.Step of the disk
