@@ -33,10 +33,14 @@ func TestDeletionsLeaveRoomForSlowCompactions(t *testing.T) {
 	})
 }
 
-func TestShutdownWaitsForPausedDeletion(t *testing.T) {
+// TestBesidePausedDeletion checks that a small deletion overtakes a large one that waits for
+// compactions, and that Shutdown does not.
+func TestBesidePausedDeletion(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 0, smallest)
+		_, err := w.db().Set(t.Context(), "login", nil)
+		w.must("Set", err)
 		w.write(shape{keyBytes: 1000, valueBytes: 16, ttl: time.Hour, writers: 1, pause: 10 * time.Millisecond}, math.MaxInt64)
 		w.disks[0].compactionDelay.Store(int64(100 * time.Millisecond))
 		db := w.db()
@@ -50,6 +54,11 @@ func TestShutdownWaitsForPausedDeletion(t *testing.T) {
 			case err := <-deleted:
 				w.must("a deletion before the first pause", err)
 			case <-time.After(50 * time.Millisecond):
+				began := time.Now()
+				_, err := db.Delete(t.Context(), "login")
+				if took := time.Since(began); err != nil || took > 20*time.Millisecond {
+					t.Errorf("deleting one short key took %v and returned %v, want nil within 20 ms", took, err)
+				}
 				w.must("Shutdown", db.Shutdown(t.Context()))
 				if err := <-deleted; err != nil && !errors.Is(err, replkv.ErrQuota) {
 					t.Errorf("a deletion that began before Shutdown returned %v, want nil or ErrQuota", err)

@@ -20,6 +20,9 @@ const (
 	longestPause  = time.Second
 	deadlineShare = 4
 	pollEvery     = 5 * time.Millisecond
+	// leastRate is how many bytes a second the waiting deletions may write together, however slow
+	// the compactions are. Each has an equal share, so a small one does not wait behind a large one.
+	leastRate = 128 << 10
 	// roundBytes is about what a round of expiry writes if its keys are long.
 	roundBytes = 4 << 20
 )
@@ -66,8 +69,10 @@ func (q *Quota) paceDeletion(ctx, limit context.Context, bytes int64) (counted b
 func (q *Quota) awaitCompactions(ctx, limit context.Context, bytes int64) {
 	pause, cancel := context.WithTimeout(ctx, min(longestPause, wait.TimeLeft(ctx, limit)/deadlineShare))
 	defer cancel()
+	began := time.Now()
 	for wait.Pause(pause, nil, pollEvery) == nil {
-		if limit.Err() != nil || !q.outrunsCompactions(bytes) {
+		share := int64(time.Since(began).Seconds()*leastRate) / max(1, q.paused.count.Load())
+		if bytes <= share || limit.Err() != nil || !q.outrunsCompactions(bytes) {
 			return
 		}
 	}
