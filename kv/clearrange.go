@@ -110,7 +110,9 @@ func (c *clearing) deleteRest(ctx context.Context, size int) (mayFit bool, err e
 	err = c.delete(ctx, c.whole)
 	c.done = err == nil
 	_, hasOutcome := errors.AsType[*Error](err)
-	if !hasOutcome && (errors.Is(err, ErrPermissionDenied) || errors.Is(err, ErrInvalidArgument)) {
+	refused := errors.Is(err, ErrPermissionDenied) || errors.Is(err, ErrInvalidArgument) ||
+		errors.Is(err, ErrTooLarge)
+	if refused && !hasOutcome {
 		return false, nil // the refusal of a wrapper
 	}
 	if !blamesWrites(err) && !errors.Is(err, ErrQuota) {

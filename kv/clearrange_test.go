@@ -171,3 +171,27 @@ func TestClearRangeThroughAGuard(t *testing.T) {
 		}
 	})
 }
+
+// limitsDeletions is an application's guard against deleting many keys at once.
+type limitsDeletions struct{ kv.KV }
+
+func (s limitsDeletions) DeleteRange(ctx context.Context, r kv.Range, opts ...kv.DeleteOption) (kv.DeleteResult, error) {
+	n, err := s.Count(ctx, r)
+	if err != nil {
+		return kv.DeleteResult{}, err
+	}
+	if n > 10 {
+		return kv.DeleteResult{}, fmt.Errorf("the range has %d keys: %w", n, kv.ErrTooLarge)
+	}
+	return s.KV.DeleteRange(ctx, r, opts...)
+}
+
+func TestClearRangeLearnsTheLimitOfAWrapper(t *testing.T) {
+	onBoth(t, func(t *testing.T, s kv.KV) {
+		addKeys(t, s, "key", 50)
+		res, err := kv.ClearRange(t.Context(), limitsDeletions{s}, kv.All())
+		if res.Deleted != 50 || err != nil {
+			t.Errorf("ClearRange deleted %d keys and returned %v, want 50 and nil", res.Deleted, err)
+		}
+	})
+}
