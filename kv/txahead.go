@@ -3,7 +3,6 @@ package kv
 import (
 	"context"
 	"maps"
-	"math"
 	"time"
 
 	"github.com/replkv/replkv/internal/base/readat"
@@ -47,11 +46,44 @@ func (t *ReadTx) contextOfGet(key string) context.Context {
 }
 
 // A wrapper of the store may make each call costly, for example with a rate limit. A prefetcher
-// assumes that if timedGets Gets that began no batch have each taken costlyGet.
+// assumes that if timedGets Gets in a row have each taken costlyGet, not counting those that began
+// a batch. It times every Get, because a rate limit lets the first ones pass at once.
 const (
 	timedGets = 3
 	costlyGet = 100 * time.Microsecond
 )
+
+// getTimer times Gets that directly follow each other.
+type getTimer struct {
+	loop    *readat.Loop
+	began   time.Time
+	ended   time.Duration // from began to the end of the previous Get
+	batches int           // of loop, after the previous slow Get
+	slow    int           // Gets in a row
+	fastest time.Duration // of those
+}
+
+// lap notes the end of a Get. It returns the cost of each Get if they are costly, and otherwise 0.
+func (t *getTimer) lap() time.Duration {
+	took := time.Since(t.began) - t.ended
+	t.ended += took
+	if took < costlyGet {
+		t.slow = 0
+		return 0
+	}
+	if batches := t.loop.Batches(); batches != t.batches {
+		t.batches = batches
+		return 0
+	}
+	if t.slow == 0 || took < t.fastest {
+		t.fastest = took
+	}
+	t.slow++
+	if t.slow < timedGets {
+		return 0
+	}
+	return t.fastest
+}
 
 // prefetcher reads the records of a linearizable search ahead of its Gets.
 type prefetcher struct {
@@ -71,28 +103,16 @@ func (p *prefetcher) fetch(keys []string) (err error) {
 	p.from.fetched = nil
 	fetched := make(map[string]Item, len(keys))
 	p.tx.expect(keys)
-	timed := 0
-	fastest := time.Duration(math.MaxInt64)
+	timer := getTimer{loop: &p.tx.loop.Loop, began: time.Now(), batches: p.tx.loop.Batches()}
 	for i, key := range keys {
 		if p.getManyIfFaster(keys[i:], fetched) {
 			break
 		}
-		if fastest < costlyGet {
-			fetched[key], err = optional(p.tx.Get(key))
-		} else {
-			began := time.Now()
-			batches := p.tx.loop.Batches()
-			fetched[key], err = optional(p.tx.Get(key))
-			fastest = min(fastest, time.Since(began))
-			if p.tx.loop.Batches() == batches {
-				timed++
-			}
-		}
-		if err != nil {
+		if fetched[key], err = optional(p.tx.Get(key)); err != nil {
 			return err
 		}
-		if timed >= timedGets && fastest >= costlyGet {
-			p.getCost = fastest
+		if cost := timer.lap(); cost > 0 {
+			p.getCost = cost
 		}
 	}
 	p.from.fetched = fetched
