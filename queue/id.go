@@ -48,7 +48,7 @@ var enqueued sequence
 func (s *sequence) next() (time.Time, int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := time.Now()
+	now := time.Now().Round(0) // keys have only the wall clock
 	if ahead := s.notBefore.Sub(now); 0 < ahead && ahead < time.Second {
 		now = s.notBefore
 	} else {
