@@ -92,6 +92,8 @@ func (b *budget) leavesRoomToCompact(backlog, bytes int64) bool {
 		return true
 	}
 	free := b.disk.Free - (b.reserved - b.seen) - bytes
-	copied := backlog + bytes + 4*step // with the level below level 0
+	// The level below level 0 is copied too. Besides its 4 steps, it may still have the previous
+	// backlog. And the files that a second compaction replaces stay until the first has ended.
+	copied := 3*(backlog+bytes) + 4*step
 	return copied <= free-2*margin.Last
 }

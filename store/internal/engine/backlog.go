@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"errors"
 	"sync"
 	"time"
 )
@@ -10,7 +11,7 @@ import (
 func (e *Engine) Uncompacted() int64 { return e.level0.Load() + e.Unflushed() }
 
 // Working reports whether Pebble is flushing or compacting. Unlike Busy, it does not block, and it
-// stays true between two jobs.
+// stays true between two jobs, and until a failed one is retried.
 func (e *Engine) Working() bool { return e.jobs.active() }
 
 // gapBetweenJobs is how long Pebble may take to begin the next flush or compaction.
@@ -20,7 +21,7 @@ const gapBetweenJobs = 10 * time.Millisecond
 type jobs struct {
 	mu      sync.Mutex // protects the fields below
 	running int
-	latest  time.Time // when the latest job ended
+	nextBy  time.Time // if no job begins by then, Pebble rests
 }
 
 func (j *jobs) began() {
@@ -29,15 +30,21 @@ func (j *jobs) began() {
 	j.running++
 }
 
-func (j *jobs) ended() {
+func (j *jobs) ended(err error) {
+	nextBy := time.Now().Add(gapBetweenJobs)
+	if errors.Is(err, ErrNoRoom) {
+		nextBy = nextBy.Add(RetryPause)
+	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.running--
-	j.latest = time.Now()
+	if nextBy.After(j.nextBy) {
+		j.nextBy = nextBy
+	}
 }
 
 func (j *jobs) active() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.running > 0 || time.Since(j.latest) < gapBetweenJobs
+	return j.running > 0 || time.Now().Before(j.nextBy)
 }
