@@ -46,7 +46,8 @@ func (q *Quota) Drain(ctx context.Context) {
 
 // PaceExpiry precedes a round of expiry, and waits like a deletion.
 func (q *Quota) PaceExpiry(ctx context.Context) {
-	if q.outrunsCompactions(roundBytes) {
+	// The flush of the previous round may be about to begin, so that Pebble still seems to rest.
+	if q.outrunsCompactions(roundBytes) || !q.budget.leavesRoomToCompact(q.cfg.Dir.Unflushed(), roundBytes) {
 		q.awaitCompactions(ctx, ctx, roundBytes)
 	}
 }
