@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -29,6 +30,35 @@ func TestDeletionsLeaveRoomForSlowCompactions(t *testing.T) {
 				return
 			}
 			w.must("ClearRange", err)
+		}
+	})
+}
+
+// TestManyDeletersAtOnce checks that the member keeps running and recovers. The later rounds begin
+// above the reserve, so all deletions are in progress before a measurement shows any.
+func TestManyDeletersAtOnce(t *testing.T) {
+	sweep.Heavy(t)
+	play(t, 0, smallest, func(w *world) {
+		w.write(shape{keyBytes: 1000, valueBytes: 16, ttl: 24 * time.Hour, writers: 1, pause: 10 * time.Millisecond}, math.MaxInt64)
+		for key, item := range w.items {
+			item.unknown = true
+			w.items[key] = item
+		}
+		w.disks[0].compactionDelay.Store(int64(10 * time.Millisecond))
+		for range 3 {
+			var deleters sync.WaitGroup
+			db := w.db()
+			for i := range 256 {
+				deleters.Go(func() {
+					_, err := db.ClearRange(w.Context(), replkv.Prefix(fmt.Sprintf("%s%02x", dataPrefix, i)))
+					if err != nil && !errors.Is(err, replkv.ErrQuota) {
+						w.Errorf("ClearRange returned %v, want nil or ErrQuota", err)
+					}
+				})
+			}
+			deleters.Wait()
+			w.compact()
+			w.sleep(20 * time.Second)
 		}
 	})
 }

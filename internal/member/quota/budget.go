@@ -16,7 +16,7 @@ import (
 type Reservation struct {
 	bytes   int64
 	deleted int64     // the part of bytes that is for deletions
-	deep    bool      // a deletion uses more than the first quarter of the reserve
+	deep    int64     // the part of deleted that is beyond the first quarter of the reserve
 	waits   time.Time // when the operations first asked for room
 	paused  bool      // Quota.paused counts the operations
 }
@@ -46,6 +46,8 @@ type budget struct {
 	// the history has been compacted up to deepUntil.
 	deep      int64
 	deepUntil kv.Revision
+	// deepInProgress is the part of deep that has not been released, so deepUntil does not cover it.
+	deepInProgress int64
 
 	limit peerLimit
 }
@@ -67,7 +69,7 @@ func (b *budget) measured(disk datadir.Supply, released int64, peers int) {
 	b.disk = disk
 	b.seen = released
 	b.peers = int64(peers)
-	if disk.Free >= disk.Reserve {
+	if disk.Free-(b.reserved-b.seen) >= disk.Reserve {
 		b.deep = 0
 	}
 	if b.changed != nil {
@@ -83,13 +85,13 @@ func (b *budget) reserveAll(batch []Request, began time.Time, follows func() boo
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	c := Reservation{waits: began}
-	deep := b.deep
 	for r := range pending(batch) {
 		retry, r.refused = b.tryLocked(&c, r.need, follows)
 		if retry != nil {
 			b.reserved -= c.bytes
 			b.limit.recent[0] -= c.deleted
-			b.deep = deep
+			b.deep -= c.deep
+			b.deepInProgress -= c.deep
 			return Reservation{}, retry
 		}
 	}
@@ -124,7 +126,9 @@ func (b *budget) reserveLocked(c *Reservation, n need) (ok bool, retry <-chan st
 	if fits && onPeers {
 		b.addLocked(c, n)
 		if deep {
-			b.deep, c.deep = b.deep+n.bytes, true
+			c.deep += n.bytes
+			b.deep += n.bytes
+			b.deepInProgress += n.bytes
 		}
 		return true, nil
 	}
@@ -184,7 +188,8 @@ func (b *budget) release(c Reservation, revision kv.Revision) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.released += c.bytes
-	if c.deep {
+	if c.deep > 0 {
+		b.deepInProgress -= c.deep
 		b.deepUntil = max(b.deepUntil, revision)
 	}
 }
@@ -194,6 +199,6 @@ func (b *budget) reclaimed(compacted kv.Revision) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if compacted >= b.deepUntil {
-		b.deep = 0
+		b.deep = min(b.deep, b.deepInProgress)
 	}
 }

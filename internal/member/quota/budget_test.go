@@ -66,6 +66,24 @@ func TestDeletionsWaitForCompaction(t *testing.T) {
 	}
 }
 
+func TestDeletionsInProgressTakeOnlyOneHalf(t *testing.T) {
+	for name, meanwhile := range map[string]func(*budget){
+		"a measurement": func(b *budget) { measure(b, 20) },
+		"the collector": func(b *budget) { b.reclaimed(1) },
+	} {
+		var b budget
+		measure(&b, 20)
+		for range 20 {
+			b.reserveLocked(new(Reservation), deletionOf(mib))
+			meanwhile(&b)
+		}
+		// That is 8 MiB up to the end of the reserve's first quarter, and almost half of the other 12.
+		if b.reserved != 13*mib {
+			t.Errorf("beside %s, deletions have reserved %d of 20 MiB, want 13", name, b.reserved/mib)
+		}
+	}
+}
+
 // needOf returns the need of an operation that only deletes, or only writes.
 func needOf(bytes int64, deletes bool) need {
 	if deletes {
