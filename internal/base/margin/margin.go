@@ -14,6 +14,9 @@ func Reserve(total int64) int64 { return min(total/4, 512<<20) }
 // SmallestDisk is the smallest disk whose reserve covers all writers.
 const SmallestDisk = 64 << 20
 
+// Steps is the size of the reserve, in units of Step.
+const Steps = 32
+
 // LargestStep is the Step of a disk of 2 GiB or more.
 const LargestStep = 16 << 20
 
@@ -24,7 +27,7 @@ func Step(total int64) int64 {
 	if total == 0 {
 		return LargestStep
 	}
-	return max(Reserve(total), Reserve(SmallestDisk)) / 32
+	return max(Reserve(total), Reserve(SmallestDisk)) / Steps
 }
 
 // Last is what the collector leaves free. Deletions leave half of it, for the entries that are

@@ -94,7 +94,7 @@ func (b *budget) leavesRoomToCompact(backlog, bytes int64) bool {
 	}
 	free := b.disk.Free - (b.reserved - b.seen) - bytes
 	// The level below level 0 is copied too. Besides its 4 steps, it may still have the previous
-	// backlog. And the files that a second compaction replaces stay until the first has ended.
+	// backlog. And a second compaction may have begun before the disk was nearly full.
 	copied := 3*(backlog+bytes) + 4*step
 	return copied <= free-2*margin.Last
 }

@@ -29,9 +29,11 @@ const (
 // without a pause. It is also Pebble's scheduler, so that it can hold compactions back.
 type background struct {
 	*disk.Scheduler
-	report  func(what string, err error)
-	closing chan struct{} // closed by close
-	holds   atomic.Int32  // no compaction starts unless it is 0
+	report    func(what string, err error)
+	closing   chan struct{} // closed by close
+	holds     atomic.Int32  // no compaction starts unless it is 0
+	inReserve atomic.Bool   // the disk has no more than its reserve left
+	retries   atomic.Bool   // inputs is not empty
 
 	mu      sync.Mutex // protects the fields below
 	failing map[string]bool
@@ -44,18 +46,24 @@ func newBackground(s *disk.Scheduler, report func(string, error)) *background {
 
 // Register implements pebble.CompactionScheduler.
 func (b *background) Register(goroutines int, db pebble.DBForCompaction) {
-	b.Scheduler.Register(goroutines, heldDB{db, &b.holds})
+	b.Scheduler.Register(goroutines, heldDB{db, b})
 }
 
-// heldDB is a database that allows no compaction while there are holds.
+// heldDB is a database that allows no compaction while there are holds, and one at a time on a
+// nearly full disk.
 type heldDB struct {
 	pebble.DBForCompaction
-	holds *atomic.Int32
+	work *background
 }
 
 func (d heldDB) GetAllowedWithoutPermission() int {
-	if d.holds.Load() > 0 {
+	if d.work.holds.Load() > 0 {
 		return 0
+	}
+	// The reserve covers one compaction. A second one takes space and frees none, because the first
+	// keeps all replaced files. But one that fails each time must not shut out the others.
+	if d.work.inReserve.Load() && !d.work.retries.Load() {
+		return 1
 	}
 	return d.DBForCompaction.GetAllowedWithoutPermission()
 }
@@ -114,6 +122,7 @@ func (b *background) compacted(c pebble.CompactionInfo) {
 		b.inputs = nil
 		b.noteLocked(CompactionFail, nil)
 	}
+	b.retries.Store(len(b.inputs) > 0)
 }
 
 // note reports a failure, or its end if err is nil.

@@ -34,6 +34,7 @@ type Engine struct {
 	measuring    wait.Lock       // prevents an older measurement from replacing a newer one
 	flattened    pebble.TableNum // the table that flatten chose last; guarded by measuring
 	tables       atomic.Int64    // number of tables created by flushes and compactions since the engine was opened
+	measureDisk  func()          // tells the scheduler whether the disk is nearly full; may be nil
 	unflushed    unflushed
 	jobs         jobs
 	failed       *failure

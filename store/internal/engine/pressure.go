@@ -50,6 +50,9 @@ func (e *Engine) MeasureNow() error {
 	defer e.measuring.Unlock()
 	e.due.Store(false)
 	return e.WhileWell(func() error {
+		if e.measureDisk != nil {
+			e.measureDisk()
+		}
 		m := e.DB.Metrics()
 		e.depth.Store(m.Levels[0].Sublevels)
 		e.level0.Store(m.Levels[0].TablesSize)
