@@ -53,3 +53,13 @@ func TestJobsKeepTheirOrderWhenTheCounterWraps(t *testing.T) {
 		}
 	}
 }
+
+// Two times with monotonic readings are compared by those, which advance while a coarse wall clock
+// stands still. This test needs real time, because virtual time has no such readings.
+func TestWrapIsTimedByTheWallClock(t *testing.T) {
+	s := sequence{counter: counterEnd - 1}
+	s.next()
+	if s.notBefore.IsZero() || s.notBefore != s.notBefore.Round(0) {
+		t.Errorf("the counter has wrapped at %v, want a time without a monotonic reading", s.notBefore)
+	}
+}
