@@ -110,9 +110,9 @@ func (c *clearing) deleteRest(ctx context.Context, size int) (mayFit bool, err e
 	err = c.delete(ctx, c.whole)
 	c.done = err == nil
 	_, hasOutcome := errors.AsType[*Error](err)
-	refused := errors.Is(err, ErrPermissionDenied) || errors.Is(err, ErrInvalidArgument) ||
-		errors.Is(err, ErrTooLarge)
-	if refused && !hasOutcome {
+	refused := errors.Is(err, ErrPermissionDenied) || errors.Is(err, ErrInvalidArgument)
+	overLimit := errors.Is(err, ErrTooLarge) && OutcomeOf(err) == OutcomeUnknown
+	if overLimit || (refused && !hasOutcome) {
 		return false, nil // the refusal of a wrapper
 	}
 	if !blamesWrites(err) && !errors.Is(err, ErrQuota) {

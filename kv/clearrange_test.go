@@ -173,7 +173,10 @@ func TestClearRangeThroughAGuard(t *testing.T) {
 }
 
 // limitsDeletions is an application's guard against deleting many keys at once.
-type limitsDeletions struct{ kv.KV }
+type limitsDeletions struct {
+	kv.KV
+	refusal error
+}
 
 func (s limitsDeletions) DeleteRange(ctx context.Context, r kv.Range, opts ...kv.DeleteOption) (kv.DeleteResult, error) {
 	n, err := s.Count(ctx, r)
@@ -181,17 +184,19 @@ func (s limitsDeletions) DeleteRange(ctx context.Context, r kv.Range, opts ...kv
 		return kv.DeleteResult{}, err
 	}
 	if n > 10 {
-		return kv.DeleteResult{}, fmt.Errorf("the range has %d keys: %w", n, kv.ErrTooLarge)
+		return kv.DeleteResult{}, fmt.Errorf("the range has %d keys: %w", n, s.refusal)
 	}
 	return s.KV.DeleteRange(ctx, r, opts...)
 }
 
 func TestClearRangeLearnsTheLimitOfAWrapper(t *testing.T) {
 	onBoth(t, func(t *testing.T, s kv.KV) {
-		addKeys(t, s, "key", 50)
-		res, err := kv.ClearRange(t.Context(), limitsDeletions{s}, kv.All())
-		if res.Deleted != 50 || err != nil {
-			t.Errorf("ClearRange deleted %d keys and returned %v, want 50 and nil", res.Deleted, err)
+		for _, refusal := range []error{kv.ErrTooLarge, &kv.Error{Op: "DeleteRange", Err: kv.ErrTooLarge}} {
+			addKeys(t, s, "key", 50)
+			res, err := kv.ClearRange(t.Context(), limitsDeletions{s, refusal}, kv.All())
+			if res.Deleted != 50 || err != nil {
+				t.Errorf("ClearRange deleted %d keys and returned %v, want 50 and nil", res.Deleted, err)
+			}
 		}
 	})
 }
