@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"errors"
 	"math/rand/v2"
 	"slices"
 )
@@ -12,6 +13,7 @@ import (
 // The first such insert depends on one record, the witness, not being deleted. Any choice fails
 // often in some table whose records are short-lived. So that insert also stores a placeholder, on
 // which later inserts depend instead. It has no effect beside a list, and Build deletes it.
+// A caller that may not read or store the placeholder needs a witness for each insert.
 
 // placeholderKey directly follows the list's key, so that one comparison covers both. Under the
 // list's own key, a placeholder would keep v0.6.0 from listing the indexes of an emptied table.
@@ -30,7 +32,7 @@ func (t IndexedTable[T]) holdPlace(tx *Tx) error {
 		return nil
 	}
 	placeholder, err := optional(snapshotTx{&tx.ReadTx}.Get(t.placeholderKey()))
-	if err != nil {
+	if err != nil && !errors.Is(err, ErrPermissionDenied) {
 		return err
 	}
 	if placeholder.Key == "" {
@@ -63,12 +65,22 @@ func (t IndexedTable[T]) storePlaceholder(tx *Tx) error {
 		return nil // hasRecords has found a write of tx, and tx depends on the range before that
 	}
 	witness := records[len(records)/2]
+	place := tx.prefix + t.placeholderKey()
 	if update, ok := tx.from.(interface{ AddSetup(Compare, Op) }); ok {
-		place := tx.prefix + t.placeholderKey()
 		update.AddSetup(createdAt(Key(tx.prefix+witness.Key), witness.CreateRevision), SetOp(place, nil))
 		tx.setupSteps += 2
 		tx.bytes -= len(place)
 	}
 	tx.requireAlive(witness)
+	tx.placeholders = append(tx.placeholders, Key(place))
 	return tx.Set(t.placeholderKey(), nil)
+}
+
+// txnWithoutPlaceholders is like Txn, but stores no placeholder. It keeps the witnesses.
+func (t *Tx) txnWithoutPlaceholders() Txn {
+	txn := t.Txn()
+	txn.Then = slices.DeleteFunc(txn.Then, func(op Op) bool {
+		return op.Kind == OpSet && slices.Contains(t.placeholders, op.Range)
+	})
+	return txn
 }

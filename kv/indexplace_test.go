@@ -1,6 +1,7 @@
 package kv_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -71,6 +72,55 @@ func TestLaterInsertWithoutAListNoticesResetAndBuild(t *testing.T) {
 				racing := beforeCommits{s, sync.OnceFunc(func() { change(t, s) })}
 				put(t, users(racing, byEmail), "ann", user{Email: "ann@"})
 				wantKeys(t, users(s, byEmail).Find(t.Context(), "email", kv.All()), "ann")
+			})
+		})
+	}
+}
+
+// writesOnlyRecords allows everything below users/, and reads in one more range.
+func writesOnlyRecords(readable kv.Range) func(context.Context, kv.Access) error {
+	return func(_ context.Context, a kv.Access) error {
+		for _, r := range a.Ranges {
+			if !kv.Prefix("users/").Covers(r) && !(a.Kind == kv.AccessRead && readable.Covers(r)) {
+				return fmt.Errorf("may not %v %v", a.Kind, r)
+			}
+		}
+		return nil
+	}
+}
+
+func TestInsertWithoutAListNeedsNoRightToThePlaceholder(t *testing.T) {
+	for name, readable := range map[string]kv.Range{
+		"reads IndexPrefix": kv.Prefix("_index/users/"),
+		"reads the list":    kv.Key("_index/users/list"),
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				const records = 200
+				ctx := t.Context()
+				db := replkvtest.Open(t)
+				c := clientWithRights(t, db, writesOnlyRecords(readable))
+				put(t, kv.Table[user]{Store: db, Prefix: "users/"}, "plain", user{})
+				before := put(t, users(c, byEmail), "first", user{})
+				w := users(c, byEmail).BulkWriter(ctx)
+				for i := range records {
+					must(t, w.Set(fmt.Sprint(i), user{}))
+				}
+				must(t, w.Flush())
+				revisions := put(t, users(c, byEmail), "last", user{}) - before
+				if name == "reads IndexPrefix" && revisions > records/2 {
+					t.Errorf("%d records took %d revisions, want them in batches", records, revisions)
+				}
+				if n := len(contents(t, db)); n != records+3 {
+					t.Errorf("the store has %d keys, want %d", n, records+3)
+				}
+
+				// The first record after a reset needs the list, which this caller may not write.
+				reset := sync.OnceFunc(func() { must(t, errOnly(kv.ClearRange(ctx, db, kv.All()))) })
+				_, err := users(beforeCommits{c, reset}, byEmail).Set(ctx, "ann", user{})
+				if !errors.Is(err, kv.ErrPermissionDenied) {
+					t.Errorf("an insert beside a reset returned %v, want ErrPermissionDenied", err)
+				}
 			})
 		})
 	}

@@ -159,8 +159,13 @@ func updateMany(ctx context.Context, s KV, n int, likely []string, fn func(*Tx) 
 		tx = NewTx(ctx, g, TxLimits{})
 		return fn(tx)
 	})
-	if err == nil {
-		_, err = commitOrConflict(ctx, s, tx.Txn()) // even without writes, because it shows that the reads were consistent
+	if err != nil {
+		return err
+	}
+	// Commit even without writes, because that shows that the reads were consistent.
+	_, err = commitOrConflict(ctx, s, tx.Txn())
+	if len(tx.placeholders) > 0 && errors.Is(err, ErrPermissionDenied) && OutcomeOf(err) == OutcomeNotDone {
+		_, err = commitOrConflict(ctx, s, tx.txnWithoutPlaceholders())
 	}
 	return err
 }

@@ -351,6 +351,10 @@ func TestBatchesOfLargeRecordsAreSmall(t *testing.T) {
 func authorizedClient(t *testing.T, authorize func(context.Context, kv.Access) error) *client.Client {
 	db := replkvtest.Open(t)
 	fillTeam(t, db, 0)
+	return clientWithRights(t, db, authorize)
+}
+
+func clientWithRights(t *testing.T, db *replkv.DB, authorize func(context.Context, kv.Access) error) *client.Client {
 	server := grpc.NewServer(replkv.ServerOptions()...)
 	must(t, db.RegisterClient(server, replkv.Authorize(authorize)))
 	l := bufconn.Listen(1 << 20)

@@ -19,7 +19,8 @@ type owned struct {
 }
 
 // AddSetup names two steps of a Tx that package kv has added, and needs only once. If the store
-// refuses the Tx as too large, Update commits these steps alone, and runs its function again.
+// refuses the Tx as too large, Update commits these steps alone, and runs its function again. If
+// the store denies permission, Update tries the Tx without op.
 func (o owned) AddSetup(c kv.Compare, op kv.Op) {
 	o.setup.If = append(o.setup.If, c)
 	o.setup.Then = append(o.setup.Then, op)
