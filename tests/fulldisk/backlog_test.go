@@ -21,6 +21,21 @@ func TestExpiryLeavesRoomForSlowCompactions(t *testing.T) {
 	besideSlowCompactions(t, 30*time.Second, func(w *world) { w.sleep(30 * time.Second) })
 }
 
+// TestLongestKeysExpireAtOnce checks that the member keeps running and recovers, although one full
+// round of expiry would take most of the reserve.
+func TestLongestKeysExpireAtOnce(t *testing.T) {
+	sweep.Heavy(t)
+	play(t, 0, smallest, func(w *world) {
+		w.write(shape{keyBytes: 4000, valueBytes: 16, ttl: 30 * time.Second, writers: 1}, math.MaxInt64)
+		w.disks[0].compactionDelay.Store(int64(10 * time.Millisecond))
+		for range 3 {
+			w.sleep(30 * time.Second)
+			w.compact()
+			w.sleep(20 * time.Second)
+		}
+	})
+}
+
 func TestDeletionsLeaveRoomForSlowCompactions(t *testing.T) {
 	sweep.Heavy(t)
 	besideSlowCompactions(t, 24*time.Hour, func(w *world) {

@@ -24,7 +24,9 @@ func (l *Leases) anyOnDisk() bool { return hidden.Of(l.cfg.State).OnDisk.Load() 
 
 func (l *Leases) runningTime(term uint64) (uint64, bool) { return l.cfg.Node.RunningTime(term) }
 
-func (l *Leases) mayExpire(keys, keyBytes uint64) bool { return l.cfg.Room.MayExpire(keys, keyBytes) }
+func (l *Leases) mayExpire(keys, keyBytes uint64) bool {
+	return l.cfg.Room.ReserveExpiry(keys, keyBytes)
+}
 
 func (l *Leases) paceExpiry(ctx context.Context) { l.cfg.Room.PaceExpiry(ctx) }
 

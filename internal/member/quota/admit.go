@@ -117,20 +117,3 @@ func (q *Quota) Release(c Reservation) {
 		q.refresh()
 	}
 }
-
-// MayExpire reports whether the disk has room to delete the keys of a lease that a TTL has created.
-// It does not block.
-func (q *Quota) MayExpire(keys, keyBytes uint64) bool {
-	if !q.budget.tight.Load() {
-		return true
-	}
-	var c Reservation
-	q.budget.mu.Lock()
-	ok, retry := q.budget.reserveLocked(&c, deletionOf(int64((keys+1)*rowBytes+keyCopies*keyBytes)))
-	q.budget.mu.Unlock()
-	q.budget.release(c, q.cfg.Dir.State.State().Revision+1)
-	if retry != nil {
-		wait.Wake(q.remeasure)
-	}
-	return ok
-}

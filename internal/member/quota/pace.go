@@ -23,8 +23,6 @@ const (
 	// leastRate is how many bytes a second the waiting deletions may write together, however slow
 	// the compactions are. Each has an equal share, so a small one does not wait behind a large one.
 	leastRate = 128 << 10
-	// roundBytes is about what a round of expiry writes if its keys are long.
-	roundBytes = 4 << 20
 )
 
 // pausedDeletions counts the batches that have had to pause, until they have a result.
@@ -41,14 +39,6 @@ func (q *Quota) Drain(ctx context.Context) {
 	defer cancel()
 	for ctx.Err() == nil && q.paused.count.Load() > 0 {
 		wait.Pause(ctx, nil, pollEvery)
-	}
-}
-
-// PaceExpiry precedes a round of expiry, and waits like a deletion.
-func (q *Quota) PaceExpiry(ctx context.Context) {
-	// The flush of the previous round may be about to begin, so that Pebble still seems to rest.
-	if q.outrunsCompactions(roundBytes) || !q.budget.leavesRoomToCompact(q.cfg.Dir.Unflushed(), roundBytes) {
-		q.awaitCompactions(ctx, ctx, roundBytes)
 	}
 }
 

@@ -90,6 +90,7 @@ type Quota struct {
 
 	budget    budget
 	paused    pausedDeletions
+	round     expiryRound
 	longReads wait.Slots    // see pageKeys
 	applied   atomic.Int64  // bytes of entries since the latest measurement
 	step      atomic.Int64  // the margin.Step of the disk
