@@ -138,5 +138,5 @@ func (c *class) read(r *diskRound) {
 	if !c.behind {
 		c.excess = 0
 	}
-	c.lacksRoom = len(r.due) == 0 && r.refused > 0
+	c.lacksRoom = len(r.due) == 0 && r.refused > 0 && !r.soon
 }

@@ -31,7 +31,7 @@ type expiring interface {
 	// runningTime returns the running time that an entry would get, unless the term is over.
 	runningTime(term uint64) (millis uint64, ok bool)
 	deadlines(ctx context.Context, from leasetable.Deadline, visit func(leasetable.Listing) bool) error
-	mayExpire(keys, keyBytes uint64) bool
+	reserveExpiry(keys, keyBytes uint64) (ok, soon bool)
 	paceExpiry(ctx context.Context)
 	// expire commits an entry, even if due is empty. It reports whether that has ended a lease.
 	expire(ctx context.Context, term uint64, due []leasetable.Deadline) (ended bool)
@@ -214,6 +214,7 @@ type diskRound struct {
 	due     []leasetable.Deadline
 	work    uint64
 	refused uint64 // leases for whose deletion the disk has no room
+	soon    bool   // one of those will have room soon
 	spared  bool   // a lease is due, but its keep-alive waits for room
 	full    bool   // more leases are due
 }
@@ -316,9 +317,12 @@ func (r *diskRound) take(l leasetable.Listing, x *expirer) bool {
 	case len(r.due) > 0 && r.work+1+l.Keys > r.limit:
 		r.full = true
 		return false
-	case l.Class != leasetable.Unstarted && !x.disk.mayExpire(l.Keys, l.KeyBytes):
-		r.refused++
-		return r.refused < maxWork // a smaller lease may have room
+	case l.Class != leasetable.Unstarted:
+		if ok, soon := x.disk.reserveExpiry(l.Keys, l.KeyBytes); !ok {
+			r.refused++
+			r.soon = r.soon || soon
+			return r.refused < maxWork // a smaller lease may have room
+		}
 	}
 	r.due = append(r.due, l.Deadline)
 	r.work += 1 + l.Keys

@@ -24,7 +24,7 @@ func (l *Leases) anyOnDisk() bool { return hidden.Of(l.cfg.State).OnDisk.Load() 
 
 func (l *Leases) runningTime(term uint64) (uint64, bool) { return l.cfg.Node.RunningTime(term) }
 
-func (l *Leases) mayExpire(keys, keyBytes uint64) bool {
+func (l *Leases) reserveExpiry(keys, keyBytes uint64) (ok, soon bool) {
 	return l.cfg.Room.ReserveExpiry(keys, keyBytes)
 }
 

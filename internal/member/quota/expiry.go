@@ -28,38 +28,48 @@ func (q *Quota) MayExpire(keys, keyBytes uint64) bool {
 	if !q.budget.tight.Load() {
 		return true
 	}
-	c, ok := q.tryDeletion(expiryBytes(keys, keyBytes))
+	c, ok, _ := q.tryDeletion(expiryBytes(keys, keyBytes))
 	q.budget.release(c, q.cfg.Dir.State.State().Revision+1)
 	return ok
 }
 
 // ReserveExpiry is like MayExpire, but adds the lease to a round whose space stays reserved until
-// PaceExpiry. It also keeps the round small enough to be compacted.
-func (q *Quota) ReserveExpiry(keys, keyBytes uint64) bool {
+// PaceExpiry. It also keeps the round small enough to be compacted. After a refusal, soon
+// reports that the lease only has to wait briefly for other deletions.
+func (q *Quota) ReserveExpiry(keys, keyBytes uint64) (ok, soon bool) {
 	if !q.budget.tight.Load() {
-		return true
+		return true, false
 	}
 	bytes := expiryBytes(keys, keyBytes)
 	q.round.mu.Lock()
 	defer q.round.mu.Unlock()
 	if !q.budget.leavesRoomToCompact(q.round.reserved.bytes, bytes) {
-		return false
+		return false, q.roomReturnsQuickly()
 	}
-	c, ok := q.tryDeletion(bytes)
+	c, ok, later := q.tryDeletion(bytes)
 	q.round.reserved.bytes += c.bytes
 	q.round.reserved.deep += c.deep
-	return ok
+	return ok, later && q.roomReturnsQuickly()
 }
 
-// tryDeletion reserves room for a deletion that cannot wait.
-func (q *Quota) tryDeletion(bytes int64) (c Reservation, ok bool) {
+// roomReturnsQuickly reports whether the store is not full, and its peers allow whole rounds.
+func (q *Quota) roomReturnsQuickly() bool {
+	b := &q.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return !q.Exceeded.Load() && (!b.limit.active.Load() || b.limit.room >= roundBytes)
+}
+
+// tryDeletion reserves room for a deletion that cannot wait. If later is true, it may fit after
+// another measurement.
+func (q *Quota) tryDeletion(bytes int64) (c Reservation, ok, later bool) {
 	q.budget.mu.Lock()
 	defer q.budget.mu.Unlock()
 	ok, retry := q.budget.reserveLocked(&c, deletionOf(bytes))
 	if retry != nil {
 		wait.Wake(q.remeasure)
 	}
-	return c, ok
+	return c, ok, retry != nil
 }
 
 // PaceExpiry comes between two rounds of expiry. It ends the reservation of the first, and waits

@@ -1,6 +1,9 @@
 package quota
 
-import "testing"
+import (
+	"testing"
+	"time"
+)
 
 // TestRoundOfExpiryIsBounded measures the disk while the round is gathered, as Run does.
 func TestRoundOfExpiryIsBounded(t *testing.T) {
@@ -13,7 +16,7 @@ func TestRoundOfExpiryIsBounded(t *testing.T) {
 		var round int64
 		for range 1000 {
 			measure(&q.budget, c.free)
-			if q.ReserveExpiry(1, keyBytes) {
+			if ok, _ := q.ReserveExpiry(1, keyBytes); ok {
 				round += expiryBytes(1, keyBytes)
 			}
 		}
@@ -25,4 +28,25 @@ func TestRoundOfExpiryIsBounded(t *testing.T) {
 			t.Errorf("after the round, %d bytes are reserved and %d are deep, want none", b.reserved-b.released, b.deepInProgress)
 		}
 	}
+}
+
+func TestExpiryHasRoomSoonUnlessADiskIsFull(t *testing.T) {
+	var q Quota
+	check := func(what string, bytes uint64, wantOK, wantSoon bool) {
+		t.Helper()
+		if ok, soon := q.ReserveExpiry(1, bytes/keyCopies); ok != wantOK || soon != wantSoon {
+			t.Errorf("%s: ok is %v and soon is %v, want %v and %v", what, ok, soon, wantOK, wantSoon)
+		}
+		q.budget.release(q.round.end(), 1)
+	}
+	measure(&q.budget, 40)
+	q.budget.hearPeers(7*mib, time.Now())
+	check("the first lease", 4*mib, true, false)
+	check("before the peers have reported that", 4*mib, false, true)
+	check("more than the peers have room for", 8*mib, false, false)
+	q.Exceeded.Store(true)
+	check("in a full store", 4*mib, false, false)
+	q.Exceeded.Store(false)
+	q.budget.hearPeers(mib, time.Now())
+	check("with a full peer", mib/2, false, false)
 }

@@ -1,0 +1,47 @@
+package lease
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/replkv/replkv/internal/codec/leasetable"
+)
+
+// withoutRoom is a member with one overdue lease, whose deletion is always refused.
+type withoutRoom struct{ soon bool }
+
+const termBegan = 10_000
+
+func (withoutRoom) runningTime(uint64) (uint64, bool) { return termBegan, true }
+
+func (m withoutRoom) reserveExpiry(_, _ uint64) (ok, soon bool) { return false, m.soon }
+
+func (withoutRoom) paceExpiry(context.Context) {}
+
+func (withoutRoom) expire(context.Context, uint64, []leasetable.Deadline) bool { return false }
+
+func (withoutRoom) anyOnDisk() bool { return true }
+
+func (withoutRoom) deadlines(_ context.Context, from leasetable.Deadline, visit func(leasetable.Listing) bool) error {
+	if from.Class == leasetable.Unstarted+1 {
+		visit(leasetable.Listing{Deadline: leasetable.Deadline{Class: from.Class, At: 1, ID: 1}, Keys: 1})
+	}
+	return nil
+}
+
+func TestOverdueLeaseIsAwaitedIfItHasRoomSoon(t *testing.T) {
+	for _, soon := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			x := &expirer{disk: withoutRoom{soon}, hurries: true, wake: make(chan struct{}, 1)}
+			x.begin(1, termBegan)
+			go x.run(ctx)
+			if err := x.awaitOverdue(ctx, 1); (err != nil) != soon {
+				t.Errorf("soon is %v, and awaitOverdue returned %v, want nil only on a full disk", soon, err)
+			}
+		})
+	}
+}
