@@ -239,7 +239,8 @@ type Config struct {
 	// these keys are gone once Ready has returned. In a single store, no call sees them, but call
 	// Ready first if you expect more than 50,000, because other calls wait at most RequestTimeout.
 	// Local reads, a store that is full or damaged, and a Reader do not wait, and may show expired
-	// keys.
+	// keys. A cluster also counts as full while one member's disk has no room for the deletions. With
+	// little room, they are slow, so call Ready first.
 	//
 	// The setting trusts the leaders' wall clocks: one that is far ahead deletes keys early. After
 	// such a clock was corrected, no downtime counts until the real time has reached the time that

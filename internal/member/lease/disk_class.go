@@ -22,6 +22,7 @@ type class struct {
 	inserted leasetable.Deadline
 
 	notBefore uint64 // no round begins before then
+	refusals  int    // rounds in a row that have had no room for any lease
 	lacksRoom bool   // the latest round could delete nothing, because the disk is full
 	behind    bool   // the latest round was full
 	excess    uint64 // by how much work the writers have outrun the rounds since the class fell behind
@@ -138,5 +139,14 @@ func (c *class) read(r *diskRound) {
 	if !c.behind {
 		c.excess = 0
 	}
-	c.lacksRoom = len(r.due) == 0 && r.refused > 0 && !r.soon
+	if len(r.due) == 0 && r.refused > 0 {
+		c.refusals++
+	} else {
+		c.refusals = 0
+	}
+	c.lacksRoom = c.refusals > mostRefusals || (c.refusals > 0 && !r.soon)
 }
+
+// mostRefusals is how many rounds in a row may wait for room that is to come soon. Callers'
+// deletions could overtake them for ever.
+const mostRefusals = 3

@@ -10,11 +10,16 @@ import (
 )
 
 // withoutRoom is a member with one overdue lease, whose deletion is always refused.
-type withoutRoom struct{ soon bool }
+type withoutRoom struct {
+	began time.Time
+	soon  bool
+}
 
 const termBegan = 10_000
 
-func (withoutRoom) runningTime(uint64) (uint64, bool) { return termBegan, true }
+func (m withoutRoom) runningTime(uint64) (uint64, bool) {
+	return termBegan + uint64(time.Since(m.began).Milliseconds()), true
+}
 
 func (m withoutRoom) reserveExpiry(_, _ uint64) (ok, soon bool) { return false, m.soon }
 
@@ -31,16 +36,18 @@ func (withoutRoom) deadlines(_ context.Context, from leasetable.Deadline, visit 
 	return nil
 }
 
-func TestOverdueLeaseIsAwaitedIfItHasRoomSoon(t *testing.T) {
-	for _, soon := range []bool{false, true} {
+func TestOverdueLeaseIsAwaitedBrieflyIfItHasRoomSoon(t *testing.T) {
+	for soon, want := range map[bool]time.Duration{false: 0, true: 3 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			x := &expirer{disk: withoutRoom{soon}, hurries: true, wake: make(chan struct{}, 1)}
+			began := time.Now()
+			x := &expirer{disk: withoutRoom{began, soon}, hurries: true, wake: make(chan struct{}, 1)}
 			x.begin(1, termBegan)
 			go x.run(ctx)
-			if err := x.awaitOverdue(ctx, 1); (err != nil) != soon {
-				t.Errorf("soon is %v, and awaitOverdue returned %v, want nil only on a full disk", soon, err)
+			err := x.awaitOverdue(ctx, 1)
+			if took := time.Since(began); err != nil || took != want {
+				t.Errorf("soon is %v, and awaitOverdue returned %v after %v, want nil after %v", soon, err, took, want)
 			}
 		})
 	}
