@@ -41,7 +41,8 @@ func TestCloseWaitsForTheArchive(t *testing.T) {
 	}{
 		"the bucket works":   {most: time.Second, archives: true},
 		"a brief failure":    {fault: failsBriefly(400 * time.Millisecond), most: 2 * time.Second, archives: true},
-		"the bucket refuses": {fault: always("", membucket.Fail), most: time.Second, warns: true},
+		"the bucket refuses": {fault: always("", membucket.Fail), most: 5*time.Second + 50*time.Millisecond, warns: true},
+		"a long failure":     {fault: failsBriefly(4500 * time.Millisecond), most: 5 * time.Second, archives: true},
 		"the bucket hangs":   {fault: always("", membucket.Hang), most: 5*time.Second + 50*time.Millisecond, warns: true},
 		"a fatal error": {fault: always("", membucket.Hang), most: 50 * time.Millisecond,
 			before: func(db *replkv.DB) { hook.Inspect(db).Halt(errors.New("the disk has failed")) }},

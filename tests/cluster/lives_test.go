@@ -9,6 +9,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,13 +23,15 @@ import (
 	"github.com/replkv/replkv/replkvtest"
 )
 
-// farBucket delays each request.
+// farBucket delays and counts each request.
 type farBucket struct {
 	membucket.Bucket
-	delay time.Duration
+	delay    time.Duration
+	requests atomic.Int64
 }
 
 func (b *farBucket) travel(ctx context.Context) {
+	b.requests.Add(1)
 	select {
 	case <-time.After(b.delay):
 	case <-ctx.Done():
@@ -43,6 +46,11 @@ func (b *farBucket) Put(ctx context.Context, name string, r io.Reader, size int6
 func (b *farBucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	b.travel(ctx)
 	return b.Bucket.Get(ctx, name)
+}
+
+func (b *farBucket) Delete(ctx context.Context, name string) error {
+	b.travel(ctx)
+	return b.Bucket.Delete(ctx, name)
 }
 
 func (b *farBucket) List(ctx context.Context, prefix, after string) iter.Seq2[archive.Object, error] {

@@ -157,6 +157,17 @@ func (meta Metadata) TimelinesWhere(ok func(timeline string) bool) (names []stri
 // CurrentTimelines returns the timelines that have an owner record, except those in Historical.
 func (meta Metadata) CurrentTimelines() []string { return slices.Clone(meta.current) }
 
+// UnlinkedTimelines returns the timelines whose parent is unknown or has no owner record, if there
+// are several. One of them may descend from another, because uploads of markers can fail in any
+// order. Only its owner record shows that.
+func (meta Metadata) UnlinkedTimelines() []string {
+	names := meta.TimelinesWhere(func(name string) bool { return !meta.HasRecord(meta.OriginOf(name).Timeline) })
+	if len(names) < 2 {
+		return nil
+	}
+	return names
+}
+
 // ActiveTimelines returns the result of CurrentTimelines without the timelines that an operator has
 // retired.
 func (meta Metadata) ActiveTimelines() []string {
@@ -226,8 +237,7 @@ func (meta Metadata) children(timeline string) []string {
 	if meta.Historical[timeline] || meta.Retired[timeline] {
 		return meta.TimelinesWhere(isChild)
 	}
-	// A timeline becomes historical only after its parent, so the records of these children have
-	// been downloaded.
+	// These children are current or unlinked, so their records have been downloaded.
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(meta.NewestRecord)), func(name string) bool { return !isChild(name) })
 }
 

@@ -60,10 +60,10 @@ type PruneInput struct {
 // is never pruned by a successor.
 func (e *PruneInput) Actions() (out PruneActions) {
 	meta, tip := e.Catalog.Metadata, e.Catalog.Find(e.OwnRecord.Timeline)
-	if tip == nil || meta.Retired[tip.Name] || meta.sharedWithConcurrentWriter(tip.Name) {
+	if tip == nil || !meta.mayPrune(tip.Name) {
 		return out
 	}
-	out.Markers = e.historicalMarkers(tip)
+	out.Markers = e.Catalog.HistoricalMarkers(PlanNewest(tip))
 	if e.Retention < 0 {
 		return out
 	}
@@ -92,17 +92,23 @@ func (e *PruneInput) Actions() (out PruneActions) {
 	return out
 }
 
-// historicalMarkers returns the names of the markers to create for those ancestors of tip that a
-// restore of its newest data no longer needs. The markers let readers skip these timelines.
-func (e *PruneInput) historicalMarkers(tip *TimelineObjects) (markers []string) {
-	meta, p := e.Catalog.Metadata, PlanNewest(tip)
-	if p == nil {
+// mayPrune reports whether a timeline's cluster may mark and delete its history.
+func (meta Metadata) mayPrune(timeline string) bool {
+	return !meta.Retired[timeline] && !meta.sharedWithConcurrentWriter(timeline)
+}
+
+// HistoricalMarkers returns the names of the markers to create for the ancestors that p does not
+// need, oldest first. The markers let readers skip these timelines. p restores the newest data of a
+// timeline, or is nil.
+func (c *Catalog) HistoricalMarkers(p *Plan) (markers []string) {
+	meta := c.Metadata
+	if p == nil || !meta.mayPrune(p.Timeline.Name) {
 		return nil
 	}
 	child := p.FirstStage().Timeline.Name
 	for _, o := range meta.Ancestry(child) {
 		if !meta.Historical[o.Timeline] {
-			parent := e.Catalog.Find(o.Timeline)
+			parent := c.Find(o.Timeline)
 			if parent == nil || meta.Retired[child] || !meta.Continues(child, parent) {
 				break
 			}
@@ -110,6 +116,7 @@ func (e *PruneInput) historicalMarkers(tip *TimelineObjects) (markers []string) 
 		}
 		child = o.Timeline
 	}
+	slices.Reverse(markers)
 	return markers
 }
 
@@ -183,12 +190,19 @@ func (c *TimelineObjects) baseOlderThan(cutoff time.Time) *Object {
 // is older than cutoff. It deletes the oldest timelines first, because a missing timeline in the
 // middle would look like a fork.
 func (e *PruneInput) truncateAncestors(out *PruneActions, ancestors []*TimelineObjects, cutoff time.Time) {
-	i := slices.IndexFunc(ancestors, func(t *TimelineObjects) bool { return t != nil && t.baseOlderThan(cutoff) != nil })
+	// A timeline that was not listed may have to stay, and then needs a base backup before it.
+	for j, t := range slices.Backward(ancestors) {
+		if t == nil {
+			ancestors = ancestors[j+1:]
+			break
+		}
+	}
+	i := slices.IndexFunc(ancestors, func(t *TimelineObjects) bool { return t.baseOlderThan(cutoff) != nil })
 	if i < 0 {
 		return
 	}
 	meta := e.Catalog.Metadata
-	for j := len(ancestors) - 1; j > i && ancestors[j] != nil; j-- {
+	for j := len(ancestors) - 1; j > i; j-- {
 		t := ancestors[j]
 		// An older ancestor may be kept, for example because its retention is unknown. It would
 		// count as a branch again once its child is deleted, so it is retired.

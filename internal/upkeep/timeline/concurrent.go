@@ -168,9 +168,28 @@ func (u *Uploader) markRestoredClusters(ctx context.Context) {
 	if !s.Uploading || s.Timeline == "" {
 		return
 	}
-	meta, err := u.readMetadata(ctx)
-	if err == nil {
-		_, err = u.markConcurrentWriters(ctx, meta, s.Timeline, meta.Descendants(s.Timeline))
+	ctx, cancel := context.WithTimeout(ctx, finalListingTimeout)
+	defer cancel()
+	for {
+		meta, err := u.readMetadata(ctx)
+		if err == nil {
+			rivals := slices.DeleteFunc(meta.Descendants(s.Timeline), func(name string) bool {
+				return u.isNextProcess(s.Timeline, meta.OriginOf(name))
+			})
+			_, err = u.markConcurrentWriters(ctx, meta, s.Timeline, rivals)
+		}
+		// Retry unless the bucket is down, because a restore can overlook this member's last writes
+		// without the marker.
+		if u.report(ctx, concurrentWriterTask, err) || u.failed(uploadTask) || wait.Pause(ctx, nil, maxRetryPause) != nil {
+			return
+		}
 	}
-	u.report(ctx, concurrentWriterTask, err)
+}
+
+// isNextProcess reports whether a cluster with the origin o takes over from this stopping member,
+// as in a rollout: it has restored itself from the timeline own, and lacks none of its writes. Only
+// a member that refuses further writes can know that.
+func (u *Uploader) isNextProcess(own string, o catalog.Origin) bool {
+	return u.cfg.Archive.RestoreEmpty && u.cfg.Node.Sealed() &&
+		o.AutoRestored && o.Timeline == own && o.Revision >= u.cfg.State.State().Revision
 }

@@ -31,12 +31,17 @@ type bucketListing struct {
 // are cheaper to list than to skip with a new request.
 const minChunksToSkip = 16
 
+// minObjectsBetweenSkips is nearly a page of a listing. Skipping more often would cost a request
+// for each timeline, where one page holds many of them.
+const minObjectsBetweenSkips = 900
+
 // listBucket lists the whole bucket. Unless d is wholeArchive, it skips the chunks of long
 // timelines, once the server has shown that it lists in sorted order.
 func (r *reader) listBucket(ctx context.Context, d listingScope) (l bucketListing, err error) {
 	l.objects = map[string][]archive.Object{}
 	previous := ""
 	listed := 0
+	nextSkip := sortedListingThreshold
 	sorted := true
 	for after, more := "", true; more && err == nil; {
 		chunks := 0
@@ -46,19 +51,21 @@ func (r *reader) listBucket(ctx context.Context, d listingScope) (l bucketListin
 			previous = o.Name
 			listed++
 			dir, _, _ := strings.Cut(o.Name, "/")
-			if dir+"/" != livenessDir {
-				l.objects[dir] = append(l.objects[dir], o)
-			}
 			chunks++
-			if !strings.HasPrefix(o.Name, dir+catalog.ChunksDir) || len(l.objects[dir]) == 1 {
+			if !strings.HasPrefix(o.Name, dir+catalog.ChunksDir) || len(l.objects[dir]) == 0 {
 				chunks = 0
 			}
-			if d == newestOnly && sorted && listed > sortedListingThreshold && chunks > minChunksToSkip {
+			listedAgain := l.skippedChunks && chunks > minChunksToSkip // by reader.catalog, if it is needed
+			if dir+"/" != livenessDir && !listedAgain {
+				l.objects[dir] = append(l.objects[dir], o)
+			}
+			if d == newestOnly && sorted && listed > nextSkip && chunks > minChunksToSkip {
 				// "z" sorts after all chunks, whose names continue with digits.
 				after = dir + catalog.ChunksDir + "z"
 				more = true
 				l.skippedChunks = true
 				previous = after
+				nextSkip = listed + minObjectsBetweenSkips
 				return errStopListing
 			}
 			return nil
@@ -83,6 +90,16 @@ func (r *reader) catalog(ctx context.Context, d listingScope) (*catalog.Catalog,
 	if meta, err = r.loadRecords(ctx, meta, meta.TimelinesWhere(wanted)...); err != nil {
 		return nil, err
 	}
+	if meta, err = r.loadRecords(ctx, meta, meta.UnlinkedTimelines()...); err != nil {
+		return nil, err
+	}
+	listed := map[string]*catalog.TimelineObjects{}
+	if l.skippedChunks {
+		if err := r.listTimelines(ctx, meta, meta.CurrentTimelines(), listed); err != nil {
+			return nil, err
+		}
+	}
+	list := r.reusingLister(ctx, listed)
 	found, from := map[string]*catalog.TimelineObjects{}, map[string]uint64{}
 	get := func(meta catalog.Metadata, name string, latestBase uint64) (*catalog.TimelineObjects, error) {
 		switch t := found[name]; {
@@ -90,7 +107,7 @@ func (r *reader) catalog(ctx context.Context, d listingScope) (*catalog.Catalog,
 			return t, nil
 		case l.skippedChunks:
 			from[name] = latestBase
-			return r.listTimeline(ctx, meta, name, 0, latestBase)
+			return list(meta, name, latestBase)
 		}
 		t := meta.NewTimelineObjects(name)
 		for _, o := range l.objects[name] {

@@ -12,6 +12,9 @@ import (
 
 const (
 	maxPruneInterval = time.Hour
+	// ancestorsPerBatch is how many ancestors pruning lists at once. It exceeds
+	// catalog.MaxBranchPoints, so a batch has a base backup that replaces the oldest of them.
+	ancestorsPerBatch = 16
 	// sortedListingThreshold is how many names must arrive in sorted order before the server is
 	// assumed to sort its listings.
 	sortedListingThreshold = 100
@@ -46,90 +49,141 @@ func (w *writer) startPruning(ctx context.Context) {
 				w.wakeUp()
 			}
 		}()
-		w.report(ctx, pruneTask, prune(ctx, w.reader, own, retention))
+		w.report(ctx, pruneTask, prune(ctx, w.reader, own, retention, w.stopping.Load))
 	})
 }
 
 // prune applies the retention to the archive once, for the leader whose owner record is own.
-func prune(ctx context.Context, r *reader, own *catalog.OwnerRecord, retention time.Duration) error {
-	e, err := readPruneInput(ctx, r, own, retention)
-	if err != nil {
-		return err
+//
+// It first deals with one batch of the oldest ancestors, so that a short run gets to delete
+// something however large the archive is. It then examines the others, until stopping returns true.
+func prune(ctx context.Context, r *reader, own *catalog.OwnerRecord, retention time.Duration, stopping func() bool) error {
+	more, err := pruneOldest(ctx, r, own, retention, func() bool { return true })
+	if err == nil && more && !stopping() {
+		_, err = pruneOldest(ctx, r, own, retention, stopping)
 	}
-	actions := e.Actions()
+	return err
+}
+
+// pruneOldest examines batches of ancestors until enough returns true, and then prunes. more is
+// true if further ancestors may be old enough to be deleted.
+func pruneOldest(ctx context.Context, r *reader, own *catalog.OwnerRecord, retention time.Duration, enough func() bool) (more bool, err error) {
+	meta, err := r.readMetadata(ctx)
+	if err != nil {
+		return false, err
+	}
+	s := &pruneScan{
+		reader: r,
+		input:  catalog.PruneInput{OwnRecord: own, OwnRecordListed: meta.IncludesRecord(own), Retention: retention, Now: time.Now()},
+		meta:   meta.WithOwnRecord(own),
+		found:  map[string]*catalog.TimelineObjects{},
+	}
+	more, err = s.listBatch(ctx)
+	for err == nil && more && !enough() {
+		more, err = s.listBatch(ctx)
+	}
+	if err == nil {
+		err = s.planCurrent(ctx)
+	}
+	if err != nil {
+		return false, err
+	}
+	s.input.Catalog = catalog.New(s.meta, s.found)
+	return more, r.applyPruning(ctx, s.input.Actions())
+}
+
+// pruneScan lists what a catalog.PruneInput needs.
+type pruneScan struct {
+	reader *reader
+	input  catalog.PruneInput
+	meta   catalog.Metadata
+	found  map[string]*catalog.TimelineObjects
+}
+
+// current returns the leader's own timeline, and the others that are not historical.
+func (s *pruneScan) current() []string {
+	own := s.input.OwnRecord.Timeline
+	return append(slices.DeleteFunc(s.meta.CurrentTimelines(), func(name string) bool { return name == own }), own)
+}
+
+// oldestUnlisted returns up to n ancestors that have yet to be listed, oldest first.
+func (s *pruneScan) oldestUnlisted(n int) (names []string) {
+	if s.input.Retention < 0 {
+		return nil
+	}
+	for _, o := range slices.Backward(s.meta.Ancestry(s.input.OwnRecord.Timeline)) {
+		if len(names) < n && s.found[o.Timeline] == nil && !slices.Contains(names, o.Timeline) {
+			names = append(names, o.Timeline)
+		}
+	}
+	return names
+}
+
+// listBatch lists the next batch of ancestors, and the current timelines along with the first
+// batch. more is true if further ancestors may be old enough to be deleted.
+func (s *pruneScan) listBatch(ctx context.Context) (more bool, err error) {
+	// Only its child's owner record shows whether the last timeline of the batch has grown since it
+	// was continued. The record of the first one can reveal an older ancestor.
+	for loaded := -1; loaded != len(s.meta.Loaded); {
+		loaded = len(s.meta.Loaded)
+		if s.meta, err = s.reader.loadRecords(ctx, s.meta, s.oldestUnlisted(ancestorsPerBatch+1)...); err != nil {
+			return false, err
+		}
+	}
+	batch := s.oldestUnlisted(ancestorsPerBatch)
+	if err := s.reader.listTimelines(ctx, s.meta, append(s.current(), batch...), s.found); err != nil {
+		return false, err
+	}
+	isRetained := func(name string) bool {
+		end := s.found[name].NewestObject()
+		return s.meta.Historical[name] && end != nil && end.Modified.After(s.input.Now.Add(-s.input.Retention))
+	}
+	return !slices.ContainsFunc(batch, isRetained) && len(s.oldestUnlisted(1)) > 0, nil
+}
+
+// planCurrent finds the plans that restore the newest data of the current timelines.
+func (s *pruneScan) planCurrent(ctx context.Context) (err error) {
+	get := s.reader.reusingLister(ctx, s.found)
+	for _, name := range s.current() {
+		ancestors := map[string]*catalog.TimelineObjects{}
+		if s.meta, err = s.reader.listWithAncestors(ctx, s.meta, name, get, ancestors); err != nil {
+			return err
+		}
+		if t := catalog.New(s.meta, ancestors).Find(name); t != nil {
+			if p := catalog.PlanNewest(t); p != nil {
+				s.input.NeededPlans = append(s.input.NeededPlans, p)
+			}
+		}
+	}
+	return nil
+}
+
+// applyPruning makes the changes one at a time, so that it can be interrupted after any of them.
+func (b *bucket) applyPruning(ctx context.Context, actions catalog.PruneActions) error {
 	for _, name := range actions.Markers {
-		if err := r.putBytes(ctx, name, catalog.MarkerContent); err != nil {
+		if err := b.putBytes(ctx, name, catalog.MarkerContent); err != nil {
 			return err
 		}
 	}
-	if err := r.deleteAll(ctx, actions.Delete); err != nil {
+	if err := b.deleteAll(ctx, actions.Delete); err != nil {
 		return err
 	}
-	for _, c := range actions.Truncations {
-		chunks, err := chunksUpTo(ctx, r.bucket, c.Name, c.Index)
-		if err == nil {
+	for batch := range slices.Chunk(actions.Truncations, ancestorsPerBatch) {
+		names, err := requestAll(batch, func(c catalog.Truncation) ([]string, error) {
+			chunks, err := chunksUpTo(ctx, b, c.Name, c.Index)
+			chunks = slices.DeleteFunc(chunks, func(name string) bool { return actions.Keep[name] })
 			// Delete the base backups first, so that the archive never offers a point whose chunks
 			// are missing.
-			err = r.deleteAll(ctx, slices.Concat(c.BaseNames(actions.Keep), slices.DeleteFunc(chunks, func(name string) bool { return actions.Keep[name] }), c.DeleteLast))
+			return slices.Concat(c.BaseNames(actions.Keep), chunks, c.DeleteLast), err
+		})
+		if err == nil {
+			err = b.deleteAll(ctx, slices.Concat(names...))
 		}
 		if err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// readPruneInput lists what catalog.PruneInput needs. Of the historical timelines, it lists only
-// those that may be old enough to be deleted.
-func readPruneInput(ctx context.Context, r *reader, own *catalog.OwnerRecord, retention time.Duration) (*catalog.PruneInput, error) {
-	e, found := &catalog.PruneInput{OwnRecord: own, Retention: retention, Now: time.Now()}, map[string]*catalog.TimelineObjects{}
-	meta, err := r.readMetadata(ctx)
-	if err != nil {
-		return nil, err
-	}
-	e.OwnRecordListed, meta = meta.IncludesRecord(own), meta.WithOwnRecord(own)
-	// get reuses a timeline's listing, unless a child's branch point needs an older base backup
-	// than that listing covers.
-	get := func(meta catalog.Metadata, name string, latestBase uint64) (t *catalog.TimelineObjects, err error) {
-		if t = found[name]; t == nil {
-			t, err = r.listTimeline(ctx, meta, name, 0, catalog.AnyIndex)
-			found[name] = t
-		}
-		if err == nil && t.BaseUpTo(latestBase) != t.BaseUpTo(catalog.AnyIndex) {
-			return r.listTimeline(ctx, meta, name, 0, latestBase)
-		}
-		return t, err
-	}
-	for _, name := range append(meta.TimelinesWhere(func(name string) bool { return !meta.Historical[name] && name != own.Timeline }), own.Timeline) {
-		ancestors := map[string]*catalog.TimelineObjects{}
-		if meta, err = r.listWithAncestors(ctx, meta, name, get, ancestors); err != nil {
-			return nil, err
-		}
-		if c := catalog.New(meta, ancestors); c.Find(name) != nil {
-			if p := catalog.PlanNewest(c.Find(name)); p != nil {
-				e.NeededPlans = append(e.NeededPlans, p)
-			}
-		}
-	}
-	for ancestry, i := meta.Ancestry(own.Timeline), 1; retention >= 0 && i <= len(ancestry); i++ {
-		o := ancestry[len(ancestry)-i]
-		if meta, err = r.loadRecords(ctx, meta, o.Timeline); err != nil {
-			return nil, err
-		}
-		if longer := meta.Ancestry(own.Timeline); len(longer) > len(ancestry) { // the owner record that was just loaded has revealed older ancestors
-			ancestry, i = longer, 0
-			continue
-		}
-		t, err := get(meta, o.Timeline, catalog.AnyIndex)
-		if err != nil {
-			return nil, err
-		}
-		if end := t.NewestObject(); end != nil && end.Modified.After(e.Now.Add(-retention)) {
-			break
-		}
-	}
-	e.Catalog = catalog.New(meta, found)
-	return e, nil
 }
 
 func (b *bucket) deleteAll(ctx context.Context, names []string) error {

@@ -13,21 +13,24 @@ import (
 	"sync/atomic"
 
 	"github.com/replkv/replkv/archive"
-	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/upkeep/catalog"
 	"github.com/replkv/replkv/kv"
 )
 
 // This file lists the objects and downloads the owner records from which a catalog is built.
 
+// RecordCache holds downloaded owner records by their object names. An owner record never changes.
+type RecordCache map[string]*catalog.OwnerRecord
+
 // reader lists an archive and downloads its owner records. It is safe for concurrent use.
 type reader struct {
 	*bucket
 	latest  atomic.Pointer[catalog.Metadata] // the latest result of listMetadata, which rarely changes
 	hasBase sync.Map                         // the names of restored timelines that are known to have a base backup of their own
+	isLong  sync.Map                         // those of them that have too many objects for listWhole
 
 	mu          sync.Mutex
-	recordCache map[string]*catalog.OwnerRecord // by object name; an owner record never changes
+	recordCache RecordCache
 }
 
 // listMetadata lists the owner records and markers, without downloading any. If the whole bucket is
@@ -52,7 +55,7 @@ func (r *reader) listMetadata(ctx context.Context) (catalog.Metadata, error) {
 }
 
 // readMetadata is like listMetadata, but also downloads the owner records of all timelines that are
-// not historical.
+// not historical, and those that stand in for missing markers.
 func (r *reader) readMetadata(ctx context.Context) (catalog.Metadata, error) {
 	meta, err := r.listMetadata(ctx)
 	if err != nil {
@@ -61,7 +64,10 @@ func (r *reader) readMetadata(ctx context.Context) (catalog.Metadata, error) {
 	r.mu.Lock()
 	maps.DeleteFunc(r.recordCache, func(name string, _ *catalog.OwnerRecord) bool { return !meta.HasObject(name) })
 	r.mu.Unlock()
-	return r.loadRecords(ctx, meta, meta.CurrentTimelines()...)
+	if meta, err = r.loadRecords(ctx, meta, meta.CurrentTimelines()...); err != nil {
+		return meta, err
+	}
+	return r.loadRecords(ctx, meta, meta.UnlinkedTimelines()...)
 }
 
 // loadRecords downloads the owner records of further timelines, and returns a copy of meta that
@@ -76,24 +82,27 @@ func (r *reader) loadRecords(ctx context.Context, meta catalog.Metadata, timelin
 		files = append(files, meta.RecordObjects[name]...)
 	}
 	type result struct {
-		loadRecord *catalog.OwnerRecord
-		err        error
+		record  *catalog.OwnerRecord
+		damaged bool
+	}
+	results, err := requestAll(files, func(o archive.Object) (result, error) {
+		record, err := r.loadRecord(ctx, o.Name)
+		damaged := errors.Is(err, errDamagedRecord)
+		if damaged || errors.Is(err, fs.ErrNotExist) { // a record that was deleted since the listing is skipped
+			err = nil
+		}
+		return result{record, damaged}, err
+	})
+	if err != nil {
+		return meta, err
 	}
 	var list []*catalog.OwnerRecord
 	var damaged []string
-	for some := range slices.Chunk(files, prefetchObjects) {
-		for i, got := range wait.All(some, func(o archive.Object) (got result) {
-			got.loadRecord, got.err = r.loadRecord(ctx, o.Name)
-			return got
-		}) {
-			switch {
-			case got.err == nil:
-				list = append(list, got.loadRecord)
-			case errors.Is(got.err, errDamagedRecord):
-				damaged = append(damaged, some[i].Name)
-			case !errors.Is(got.err, fs.ErrNotExist): // a record that was deleted since the listing is skipped
-				return meta, got.err
-			}
+	for i, got := range results {
+		if got.damaged {
+			damaged = append(damaged, files[i].Name)
+		} else if got.record != nil {
+			list = append(list, got.record)
 		}
 	}
 	return meta.WithRecords(timelines, list, damaged), nil
@@ -123,7 +132,7 @@ func (r *reader) loadRecord(ctx context.Context, name string) (*catalog.OwnerRec
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.recordCache == nil {
-		r.recordCache = map[string]*catalog.OwnerRecord{}
+		r.recordCache = RecordCache{}
 	}
 	r.recordCache[name] = c
 	return c, nil
@@ -134,7 +143,7 @@ func (r *reader) loadRecord(ctx context.Context, name string) (*catalog.OwnerRec
 // most latestBase.
 func (r *reader) listTimeline(ctx context.Context, meta catalog.Metadata, timeline string, from, latestBase uint64) (*catalog.TimelineObjects, error) {
 	if from == 0 && meta.OriginOf(timeline).HasBranchPoint() {
-		if t, err := r.listIfNoBase(ctx, meta.NewTimelineObjects(timeline)); t != nil || err != nil {
+		if t, err := r.listWhole(ctx, meta.NewTimelineObjects(timeline), latestBase); t != nil || err != nil {
 			return t, err
 		}
 	}
@@ -153,25 +162,32 @@ func (r *reader) listTimeline(ctx context.Context, meta catalog.Metadata, timeli
 	return t, err
 }
 
-// listIfNoBase fills t with a single listing of the whole timeline. It returns nil if the timeline
-// has a base backup, because most of its chunks then need not be listed.
-func (r *reader) listIfNoBase(ctx context.Context, t *catalog.TimelineObjects) (*catalog.TimelineObjects, error) {
-	if _, based := r.hasBase.Load(t.Name); based {
+// listWhole is like listTimeline with a from of 0, but fills t with a single listing. It returns nil
+// if the timeline has a base backup and many chunks, because most of those need not be listed.
+func (r *reader) listWhole(ctx context.Context, t *catalog.TimelineObjects, latestBase uint64) (*catalog.TimelineObjects, error) {
+	_, long := r.isLong.Load(t.Name)
+	if long {
 		return nil, nil
 	}
 	err := r.list(ctx, t.Name+"/", "", func(o archive.Object) error {
 		t.Add(o)
-		if len(t.Checksums) > 0 {
+		if long = len(t.Checksums) > 0 && len(t.Chunks) > minChunksToSkip; long {
 			return errStopListing
 		}
 		return nil
 	})
 	if len(t.Checksums) > 0 {
 		r.hasBase.Store(t.Name, true)
+	}
+	if long {
+		r.isLong.Store(t.Name, true)
 		return nil, err
 	}
 	t.Sort()
 	t.ExcludeEmpty()
+	if b := t.BaseUpTo(latestBase); b != nil {
+		t.Chunks = slices.DeleteFunc(t.Chunks, func(o *catalog.Object) bool { return o.Index <= b.Index })
+	}
 	return t, err
 }
 
@@ -202,9 +218,14 @@ func (r *reader) listWithAncestors(ctx context.Context, meta catalog.Metadata, t
 // catalogFor returns a catalog that has just the objects needed to restore the newest data of one
 // timeline.
 func (r *reader) catalogFor(ctx context.Context, meta catalog.Metadata, timeline string) (*catalog.Catalog, error) {
+	listed := map[string]*catalog.TimelineObjects{}
+	if err := r.listTimelines(ctx, meta, r.likelyStages(meta, timeline), listed); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	get := r.reusingLister(ctx, listed)
 	found := map[string]*catalog.TimelineObjects{}
 	meta, err := r.listWithAncestors(ctx, meta, timeline, func(meta catalog.Metadata, name string, latestBase uint64) (*catalog.TimelineObjects, error) {
-		t, err := r.listTimeline(ctx, meta, name, 0, latestBase)
+		t, err := get(meta, name, latestBase)
 		if errors.Is(err, fs.ErrNotExist) {
 			return meta.NewTimelineObjects(name), nil
 		}

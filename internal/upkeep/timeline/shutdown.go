@@ -29,9 +29,6 @@ const (
 	closeReserve = 250 * time.Millisecond
 	// ownElectionTimeout is how long a stopping sole voter waits until it leads.
 	ownElectionTimeout = time.Second
-	// closeAttempts is how many uploads may fail before Close takes the bucket to refuse. With the
-	// backoff of await, they outlast a failure of half a second.
-	closeAttempts = 6
 )
 
 // Farewell is the final flush to the archive during a member's Shutdown or Close. It succeeds if a
@@ -61,22 +58,14 @@ func (u *Uploader) Stop(ctx context.Context, reserve time.Duration) *Farewell {
 }
 
 // Complete is the whole final flush of a sole voter's Close. The member must not acknowledge writes
-// any more. Complete gives up when ctx is done, or the bucket refuses. It returns an error if the
-// archive may lack writes.
+// any more. Complete retries until ctx is done. It returns an error if the archive may lack writes.
 func (u *Uploader) Complete(ctx context.Context) error {
 	f := &Farewell{u: u, began: time.Now()}
-	before := u.failureCount()
-	own := f.flush(ctx, func() bool { return u.failureCount() >= before+closeAttempts })
+	own := f.flush(ctx, func() bool { return false })
 	return f.lacks(own)
 }
 
 func (u *Uploader) follows() bool { return !u.cfg.Node.Leads(u.cfg.State.State().CommandTerm) }
-
-func (u *Uploader) failureCount() int {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	return u.failures
-}
 
 // flush waits until the archive has the member's present state, givesUp returns true, or ctx is
 // done. It returns that state.
@@ -87,15 +76,13 @@ func (f *Farewell) flush(ctx context.Context, givesUp func() bool) chunkBoundary
 	u.noteDivergence()
 	u.update(func(*archive.Status) { f.verifyCountAtStart = u.verifyCount })
 	u.stopping.Store(true)
-	f.await(ctx, func() bool { return givesUp() || f.isArchived(own) })
+	u.await(ctx, func() bool { return givesUp() || f.isArchived(own) })
+	if f.isArchived(own) { // before the cleanup, which may use up the time
+		u.markRestoredClusters(ctx)
+	}
 	tidy, cancel := context.WithTimeout(ctx, cleanupTimeout)
 	defer cancel()
 	for u.cleaningUp.Load() && !givesUp() && wait.Pause(tidy, nil, 10*time.Millisecond) == nil {
-	}
-	if f.isArchived(own) {
-		last, cancel := context.WithTimeout(ctx, finalListingTimeout)
-		defer cancel()
-		u.markRestoredClusters(last)
 	}
 	return own
 }
@@ -152,20 +139,7 @@ func (f *Farewell) Finish(ctx context.Context, succeeded func(context.Context) b
 	})
 	if wait.Pause(ctx, nil, min(f.u.uploadInterval/8, closeReserve)) == nil { // a leader that takes over has usually answered within this pause
 		f.u.flushesAlone.Store(true)
-		f.await(ctx, func() bool { return f.Err() == nil || f.u.Report().Superseded != nil })
-	}
-}
-
-// await keeps waking the uploader, with a backoff, until done returns true or ctx is done.
-func (f *Farewell) await(ctx context.Context, done func() bool) {
-	const poll = 10 * time.Millisecond
-	for pause, next := poll, time.Now(); ctx.Err() == nil && !done(); wait.Pause(ctx, nil, poll) {
-		if time.Now().Before(next) {
-			continue
-		}
-		f.u.wakeUp()
-		pause = min(2*pause, time.Second)
-		next = time.Now().Add(pause)
+		f.u.await(ctx, func() bool { return f.Err() == nil || f.u.Report().Superseded != nil })
 	}
 }
 

@@ -28,6 +28,7 @@ type Node interface {
 	Leads(term uint64) bool
 	Leader() (id, addr string, self bool)
 	Leadership() context.Context
+	Sealed() bool
 	Barrier(ctx, limit context.Context) error
 	Append(ctx context.Context, raw []byte) (index uint64, err error)
 }
@@ -41,6 +42,9 @@ type Config struct {
 	Node    Node
 	Dir     Dir
 	Cluster func() [16]byte
+	// Records has the owner records that a restore has just read, so that the first upload need not
+	// wait for them again. It may be nil.
+	Records RecordCache
 	// Initializing reports whether a new cluster has yet to upgrade its data format, or to commit
 	// its history ID.
 	Initializing func() bool
@@ -119,7 +123,6 @@ type Uploader struct {
 	verifyCount   int    // how often verified has been updated
 	errs          map[backgroundTask]error
 	lastFailure   error // the error of a chunk or base backup upload that has not succeeded since
-	failures      int   // how often such an upload has failed
 	// baseListedAt is when the writer last continued from a base backup that had no chunks after
 	// it, so that a backlog followed.
 	baseListedAt time.Time
@@ -149,7 +152,7 @@ func New(cfg Config) *Uploader {
 		limits: sizeLimits{chunkBytes: 4 << 20, retainedLogBytes: 1 << 30, minChunkCost: 32 << 10, minReplayCost: 256 << 20},
 		wake:   make(chan struct{}, 1), errs: map[backgroundTask]error{}, metadata: catalog.ParseMetadata(nil)}
 	u.baseBucket, u.encryptionKey = &bucket{inner: u.bucket.inner, cipher: u.bucket.cipher, extraDoublings: baseTimeoutDoublings}, catalog.KeyIDOf(cfg.Archive.Cipher)
-	u.reader, u.decryption = &reader{bucket: u.bucket}, decryptionCheck{bucket: u.bucket, changed: make(chan struct{}, 1)}
+	u.reader, u.decryption = &reader{bucket: u.bucket, recordCache: cfg.Records}, decryptionCheck{bucket: u.bucket, changed: make(chan struct{}, 1)}
 	if cfg.SmallLimits {
 		u.limits = sizeLimits{chunkBytes: 4 << 10, retainedLogBytes: 64 << 10, minChunkCost: 4 << 10, minReplayCost: 64 << 10}
 	}
@@ -291,9 +294,6 @@ func (u *Uploader) report(ctx context.Context, t backgroundTask, err error) bool
 			u.errs[t] = err
 			if t == uploadTask || t == baseTask {
 				u.lastFailure = cmp.Or(u.errs[uploadTask], u.errs[baseTask])
-				if err != nil {
-					u.failures++
-				}
 			}
 		})
 	}
@@ -314,3 +314,25 @@ func (u *Uploader) update(fn func(*archive.Status)) {
 }
 
 func (u *Uploader) wakeUp() { wait.Wake(u.wake) }
+
+// AwaitBase waits until a listing has returned a base backup that this leader's writes follow, or
+// ctx is done.
+func (u *Uploader) AwaitBase(ctx context.Context) {
+	u.await(ctx, func() bool { return !u.Status().Base.Time.IsZero() })
+}
+
+// maxRetryPause is the longest pause between two attempts at an upload for which a caller waits.
+const maxRetryPause = 250 * time.Millisecond
+
+// await keeps waking the uploader, with a backoff, until done returns true or ctx is done.
+func (u *Uploader) await(ctx context.Context, done func() bool) {
+	const poll = 10 * time.Millisecond
+	for pause, next := poll, time.Now(); ctx.Err() == nil && !done(); wait.Pause(ctx, nil, poll) {
+		if time.Now().Before(next) {
+			continue
+		}
+		u.wakeUp()
+		pause = min(2*pause, maxRetryPause)
+		next = time.Now().Add(pause)
+	}
+}

@@ -1,0 +1,152 @@
+package timeline
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/replkv/replkv/internal/testkit/membucket"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
+)
+
+// These tests use archives with many timelines, as short runs leave them.
+
+func keepsRunning() bool { return false }
+
+func stops() bool { return true }
+
+// drawRuns stores the timelines r0 to rLAST, each of which continues the one before. Every fifth
+// has a base backup. Those before the last such backup are historical.
+func drawRuns(t *testing.T, b *membucket.Bucket, last int) {
+	began := time.Now().Add(-time.Duration(last+1) * time.Hour)
+	draw(t, b, began, "r0: 1")
+	for i := 1; i <= last; i++ {
+		draw(t, b, began, fmt.Sprintf("r%d<<r%d@%d: %d-%d", i, i-1, i, i+1, i+1))
+		if i%5 == 0 {
+			put(t, b, fmt.Sprint("r", i), began, fmt.Sprint(i+1))
+		}
+		if i <= last/5*5 {
+			draw(t, b, began, fmt.Sprintf("r%d_r%d.continued", i-1, i))
+		}
+	}
+}
+
+// pruneLater lets all objects expire, and then prunes as the leader of r60.
+func pruneLater(t *testing.T, b *membucket.Bucket, stopping func() bool) {
+	t.Helper()
+	time.Sleep(200 * time.Hour)
+	put(t, b, "r60", noon, "62-62")
+	own := &catalog.OwnerRecord{Timeline: "r60", Term: 1}
+	if err := prune(t.Context(), &reader{bucket: &bucket{inner: b}}, own, 50*time.Hour, stopping); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestStopPrunesOnlyTheOldestAncestors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := new(membucket.Bucket)
+		drawRuns(t, b, 60)
+		listed := map[string]bool{}
+		b.SetFaults(func(verb, name string) membucket.Fault {
+			if timeline, _, _ := strings.Cut(name, "/"); verb == "list" && strings.HasPrefix(name, "r") && timeline != "r60" {
+				listed[timeline] = true
+			}
+			return membucket.None
+		})
+		pruneLater(t, b, stops)
+		if got := left(t, b); len(listed) != 16 || !strings.HasPrefix(got, "r15: 16, r16: 17-17,") {
+			t.Errorf("a stop has listed %d ancestors and left %q, want 16, and all from r15's base on", len(listed), got)
+		}
+		pruneLater(t, b, keepsRunning)
+		if got := left(t, b); got != "r60: 61 62-62" {
+			t.Errorf("a long run has left %q, want only r60", got)
+		}
+	})
+}
+
+func TestPruningKeepsAGrownAncestorAtAnyPosition(t *testing.T) {
+	for grown := 12; grown < 22; grown++ {
+		for _, stopping := range []func() bool{stops, keepsRunning} {
+			synctest.Test(t, func(t *testing.T) {
+				b := new(membucket.Bucket)
+				drawRuns(t, b, 60)
+				name := fmt.Sprint("r", grown)
+				late := fmt.Sprintf("%d-%d", grown+2, grown+2)
+				put(t, b, name, time.Now(), late)
+				for range 2 {
+					pruneLater(t, b, stopping)
+				}
+				if plan, err := planned(t, b, name, 0); err != nil || !strings.HasSuffix(plan, late) {
+					t.Errorf("the plan for %s is %q, %v; want one that ends with its late write", name, plan, err)
+				}
+			})
+		}
+	}
+}
+
+func TestMissingMarkersMakeNoBranch(t *testing.T) {
+	for seed := range uint64(10) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		b := new(membucket.Bucket)
+		drawRuns(t, b, 60)
+		markers := b.Names(catalog.ContinuedSuffix)
+		var missing []string
+		for _, i := range random.Perm(len(markers))[:3] {
+			missing = append(missing, markers[i])
+			b.Write(markers[i], nil)
+		}
+		c, err := readCatalog(t.Context(), &bucket{inner: b}, newestOnly)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := branchNames(c); !slices.Equal(got, []string{"r60"}) {
+			t.Errorf("without %q, the branches are %q, want r60", missing, got)
+		}
+		due := c.HistoricalMarkers(catalog.PlanNewest(c.Find("r60")))
+		slices.Sort(due)
+		slices.Sort(missing)
+		if !slices.Equal(due, missing) {
+			t.Errorf("the markers to upload are %q, want %q", due, missing)
+		}
+	}
+}
+
+func TestMarkersHideNoBranch(t *testing.T) {
+	for drawing, want := range map[string]string{
+		"a: 1, b<<a@1: 2-3, t<<b@3: 4-5 5":                 "a_b b_t",
+		"a: 1, b<<a@1: 2-3 3, t<<b@3: 4-5":                 "a_b",
+		"a: 1 2-2, b<<a@1: 2-3, t<<b@3: 4-5 5":             "b_t",
+		"a: 1, b<<a@1: 2-3 4-4, t<<b@3: 4-5 5":             "",
+		"a: 1, b<<a@1: 2-3, t<<b@3: 4-5 5, b_t.rivals":     "",
+		"a: 1, drill<a@1: 2-9, b<<a@1: 2-3, t<<b@3: 4-5 5": "a_b b_t",
+	} {
+		c := drawn(t, drawing, newestOnly)
+		markers := c.HistoricalMarkers(catalog.PlanNewest(c.Find("t")))
+		got := strings.NewReplacer(catalog.MetadataDir, "", catalog.ContinuedSuffix, "").Replace(strings.Join(markers, " "))
+		if got != want {
+			t.Errorf("%s: the markers are %q, want %q", drawing, got, want)
+		}
+	}
+}
+
+func TestRestoreListsManyTimelinesWithFewRequests(t *testing.T) {
+	b := new(membucket.Bucket)
+	drawRuns(t, b, 60)
+	for run := range 60 {
+		for i := 100; i < 130; i++ {
+			put(t, b, fmt.Sprint("r", run), noon, fmt.Sprintf("%d-%d", i, i))
+		}
+	}
+	requests := 0
+	b.SetFaults(func(string, string) membucket.Fault {
+		requests++
+		return membucket.None
+	})
+	if _, err := readCatalog(t.Context(), &bucket{inner: b}, newestOnly); err != nil || requests > 8 {
+		t.Errorf("reading three pages of names has taken %d requests and returned %v, want at most 8 and nil", requests, err)
+	}
+}
