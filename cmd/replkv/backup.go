@@ -28,7 +28,8 @@ func (a *app) backupCommand() *cobra.Command {
 		Use: "backup FILE", Args: cobra.ExactArgs(1),
 		Short: "Write all data to a file without stopping the cluster",
 		Long: `Write all data, as of one revision, to a file. The cluster keeps working. The file gets its name
-only when it is complete, synced and verified. FILE may be "-" for stdout, which is not verified.
+only when it is complete, synced and verified. FILE may also be "-" for stdout, a pipe or a device.
+The backup is then written into it, and is not verified.
 With --encrypt-to, only the checksums are verified, because no plain text may reach a disk.`,
 		Example: `  replkv backup monday.backup
   replkv backup monday.backup.age --encrypt-to age1...
@@ -61,11 +62,15 @@ With --encrypt-to, only the checksums are verified, because no plain text may re
 			}
 			return plain(w)
 		}
-		if args[0] == "-" {
+		name := input.File(args[0])
+		if name == "-" || a.isStdout(name) {
 			if terminal(a.out) {
 				return badUsage("a backup is binary, and stdout is a terminal: name a file, or redirect the output")
 			}
 			return write(plain(a.out), 0)
+		}
+		if a.isStream(name) {
+			return a.writeStream(ctx, name, func(w io.Writer) error { return write(w, 0) })
 		}
 		total := int64(0) // estimate, for showing the remaining time
 		if members, ok := db.(*cluster); ok && terminal(a.err) {
@@ -75,7 +80,7 @@ With --encrypt-to, only the checksums are verified, because no plain text may re
 				}
 			}
 		}
-		info, err := saveBackup(input.File(args[0]), func(w io.Writer) error { return write(w, total) }, verify)
+		info, err := saveBackup(name, func(w io.Writer) error { return write(w, total) }, verify)
 		if err != nil {
 			return err
 		}

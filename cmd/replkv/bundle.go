@@ -65,7 +65,8 @@ cut short.`,
 			text, err := readLog(input.File(name))
 			b.add(fmt.Sprintf("log-%d.txt", i+1), text, err)
 		}
-		if err := b.save(input.File(args[0])); err != nil {
+		file := input.File(args[0])
+		if err := a.saveBundle(cmd.Context(), b, file); err != nil || a.isStdout(file) {
 			return err
 		}
 		if a.json {
@@ -124,9 +125,12 @@ func (b *bundle) addStatus(s *survey) {
 	}
 }
 
-func (b *bundle) save(name string) error {
+func (a *app) saveBundle(ctx context.Context, b *bundle, name string) error {
 	if err := errors.Join(append(b.errs, b.tar.Close(), b.zip.Close())...); err != nil {
 		return err
+	}
+	if a.isStream(name) {
+		return a.writeStream(ctx, name, writing(b.buf.Bytes()))
 	}
 	if old, err := os.Lstat(name); err == nil && old.Mode().IsRegular() { // WriteFile would keep its permissions
 		if err := os.Remove(name); err != nil {

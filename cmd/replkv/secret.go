@@ -27,10 +27,16 @@ from "replkv secret issue" instead.
 No flag takes the secret itself, because other users can see a process's arguments.`,
 		Example: `  replkv secret cluster.secret
   export REPLKV_SECRET=$(replkv secret)`,
-		RunE: func(_ *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) error {
+			name := "-"
+			if len(args) > 0 && !a.isStdout(input.File(args[0])) {
+				name = input.File(args[0])
+			}
 			switch text := secret.Generate(); {
-			case len(args) > 0 && args[0] != "-":
-				return writeSecret(input.File(args[0]), text)
+			case name != "-" && a.isStream(name):
+				return a.writeStream(cmd.Context(), name, writing([]byte(text+"\n")))
+			case name != "-":
+				return writeSecret(name, text)
 			case a.json:
 				return a.printJSON(map[string]string{"secret": text})
 			default:

@@ -88,7 +88,7 @@ func (l *logFlags) open(stdout, stderr io.Writer) (*slog.Logger, func(), error) 
 }
 
 func (l *logFlags) openFile(name string) (io.WriteCloser, error) {
-	if !l.rotate {
+	if !l.rotate || input.IsStream(name, os.Stdout, os.Stderr) { // rotation renames the file
 		return os.OpenFile(name, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o640)
 	}
 	rotating := &lumberjack.Logger{}
