@@ -126,9 +126,10 @@ func (c *call) end(err error) {
 	}
 	if err != nil {
 		c.span.SetAttributes(attribute.String("replkv.outcome", kv.OutcomeOf(err).String()))
-		c.span.RecordError(err)
+		kind := errorType(err)
+		c.span.SetAttributes(attribute.String("error.type", kind))
 		if !slices.ContainsFunc(answers, func(a error) bool { return errors.Is(err, a) }) {
-			c.span.SetStatus(codes.Error, err.Error())
+			c.span.SetStatus(codes.Error, kind)
 		}
 	}
 	c.span.End()
@@ -146,7 +147,7 @@ func (c *call) end(err error) {
 		args = append(args, "trace", id)
 	}
 	if err != nil {
-		args = append(args, "error", err)
+		args = append(args, "error.type", errorType(err), "outcome", kv.OutcomeOf(err).String())
 	}
 	c.s.o.Logger.Warn("slow operation", args...)
 }

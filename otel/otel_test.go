@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"regexp"
 	"slices"
@@ -82,8 +83,8 @@ func TestSpans(t *testing.T) {
 	}
 	want := []string{
 		base("Set") + ` replkv.keys="k" replkv.queued=? replkv.commit=?`,
-		base("Get") + ` replkv.keys="missing" replkv.outcome=not done`,
-		base("Set") + ` replkv.keys="" replkv.outcome=not done, failed`,
+		base("Get") + ` replkv.keys="missing" replkv.outcome=not done error.type=ErrNotFound`,
+		base("Set") + ` replkv.keys="" replkv.outcome=not done error.type=ErrInvalidArgument, failed`,
 		base("KeepAliveOnce"),
 		base("Scan") + ` replkv.keys=["k", "l")`,
 		base("Update") + ` replkv.queued=? replkv.commit=?`,
@@ -112,7 +113,7 @@ func TestSlow(t *testing.T) {
 			t.Error(err)
 		}
 		trace := spans.Ended()[1].SpanContext().TraceID().String()
-		if got := log.String(); !strings.Contains(got, `msg="slow operation" op=View took=2s trace=`+trace+` error="context canceled"`) ||
+		if got := log.String(); !strings.Contains(got, `msg="slow operation" op=View took=2s trace=`+trace+` error.type=Canceled outcome=unknown`) ||
 			strings.Count(got, "\n") != 1 || strings.Contains(got, "secret") {
 			t.Errorf("log: %s", got)
 		}
@@ -151,4 +152,34 @@ func TestTransparent(t *testing.T) {
 	}
 	db.Close()
 	<-s.Done()
+}
+
+type accountError string
+
+func (e accountError) Error() string { return string(e) }
+
+func TestErrorsAreRecordedWithoutTheirText(t *testing.T) {
+	for kind, cause := range map[string]error{
+		"UniqueError":                  &kv.UniqueError{Index: "email", Value: "secret", Key: "secret"},
+		"ErrNotFound":                  fmt.Errorf("secret: %w", kv.ErrNotFound),
+		"ErrNoLeader":                  &kv.Error{Op: "secret", Err: errors.Join(context.DeadlineExceeded, kv.ErrNoLeader)},
+		"replkvotel_test.accountError": fmt.Errorf("secret: %w", accountError("secret")),
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s, spans, log := open(t, replkvotel.Options{SlowAfter: time.Second, Keys: true})
+			_, err := s.Update(t.Context(), func(*kv.Tx) error {
+				time.Sleep(time.Second)
+				return cause
+			})
+			if err != cause {
+				t.Errorf("Update = %v, want %v", err, cause)
+			}
+			span := spans.Ended()[0]
+			for _, got := range []string{fmt.Sprint(attributes(span), span.Status(), span.Events()), log.String()} {
+				if strings.Contains(got, "secret") || !strings.Contains(got, "error.type="+kind) {
+					t.Errorf("recorded %q, want the kind %s and no text", got, kind)
+				}
+			}
+		})
+	}
 }
