@@ -2,6 +2,7 @@ package queue
 
 import (
 	"crypto/rand"
+	mathrand "math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
@@ -41,7 +42,11 @@ type sequence struct {
 	notBefore time.Time
 }
 
-var enqueued sequence
+var enqueued = newSequence()
+
+// newSequence begins at a random number, so that processes that add jobs at the same time are less
+// likely to choose the same ID. The number is in the lower half, so that it does not wrap soon.
+func newSequence() *sequence { return &sequence{counter: mathrand.Int64N(counterEnd / 2)} }
 
 // next returns the time and the number of a job. For each delay, these pairs ascend unless the
 // clock goes back.

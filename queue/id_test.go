@@ -63,3 +63,13 @@ func TestWrapIsTimedByTheWallClock(t *testing.T) {
 		t.Errorf("the counter has wrapped at %v, want a time without a monotonic reading", s.notBefore)
 	}
 }
+
+func TestProcessesBeginWithDifferentCounters(t *testing.T) {
+	_, first := newSequence().next()
+	for range 10 {
+		if _, n := newSequence().next(); n != first {
+			return
+		}
+	}
+	t.Errorf("every sequence begins at %d, want a random number", first)
+}
