@@ -28,8 +28,8 @@ import (
 	"github.com/replkv/replkv/transport"
 )
 
-// ServerOptions returns options for the application's gRPC server. You can combine them with your
-// own.
+// ServerOptions returns options for the application's gRPC server. Put your own options after them.
+// They include grpc.KeepaliveParams, which would replace an earlier one and its MaxConnectionAge.
 //
 //   - Connections are closed if they do not complete their handshake within 10 s, or if the other
 //     end no longer responds.
@@ -50,6 +50,9 @@ func ServerOptions() []grpc.ServerOption { return netlimit.ServerOptions(transpo
 // wait. A connection is closed if it holds much and makes no progress, or if its own incomplete requests exceed 256 MiB.
 // A single response above 128 MiB is refused. Other protocols, and calls that the application passes to
 // [grpc.Server.ServeHTTP], are not counted. See docs/limits.md.
+//
+// A compressed response counts with its compressed size. To learn that size, the server compresses
+// the response twice.
 //
 // A limit of 0 means a quarter of the files that the process may open, but at most 10,000. The store itself applies
 // this limit to Config.Listen and Config.Listener.

@@ -209,7 +209,7 @@ func TestResponsesWaitForSlowReader(t *testing.T) {
 			results := make(chan error, calls)
 			for range calls {
 				go func() {
-					_, err := Unary(ctx, wrapperspb.Bytes(nil), nil, func(context.Context, any) (any, error) { return mebibyte, nil })
+					_, err := connOf(ctx).unary(ctx, wrapperspb.Bytes(nil), func(context.Context, any) (any, error) { return mebibyte, nil })
 					results <- err
 				}()
 				synctest.Wait()
@@ -292,7 +292,7 @@ func TestResponseOutlivesShorterContext(t *testing.T) {
 	_, _, ctx := connectPipe(t, New(&pipes{}, 10))
 	ctx, cancel := context.WithCancel(ctx)
 	cancel()
-	resp, err := Unary(ctx, wrapperspb.Bytes(nil), nil, func(context.Context, any) (any, error) { return mebibyte, nil })
+	resp, err := connOf(ctx).unary(ctx, wrapperspb.Bytes(nil), func(context.Context, any) (any, error) { return mebibyte, nil })
 	if err != nil || resp != mebibyte {
 		t.Errorf("the response is lost: %v", err)
 	}
@@ -371,8 +371,8 @@ func TestMembersDoNotWaitForDenseCrowd(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			l, _ := denseCrowd(t)
 			_, c, ctx := connectPipe(t, l)
-			isPeer := peerMethods(func(method string) bool { return method == "/peer/Append" })
-			isPeer.unary(ctx, nil, &grpc.UnaryServerInfo{FullMethod: method}, func(context.Context, any) (any, error) { return nil, nil })
+			s := callers{isPeer: func(method string) bool { return method == "/peer/Append" }}
+			s.unary(ctx, nil, &grpc.UnaryServerInfo{FullMethod: method}, func(context.Context, any) (any, error) { return nil, nil })
 			c.received(4 << 20)
 			time.Sleep(3 * relieveEvery)
 			if paused := c.resumed.Load() != nil; paused != waits {

@@ -27,9 +27,9 @@ const (
 	relieveEvery = 10 * time.Millisecond
 )
 
-// Unary counts the messages of unary calls.
-func Unary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-	c := connOf(ctx)
+// unary counts the messages of a unary call. c may be nil.
+func (c *conn) unary(ctx context.Context, req any, next grpc.UnaryHandler) (any, error) {
+	c.header(ctx)
 	c.request(req)
 	resp, err := next(ctx, req)
 	if m, ok := resp.(proto.Message); ok && err == nil {
@@ -40,12 +40,13 @@ func Unary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.Unar
 	return resp, err
 }
 
-// Stream counts the messages of streams.
-func Stream(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-	if c := connOf(s.Context()); c != nil {
-		s = countedStream{s, c}
+// stream returns a stream that counts the messages of s. c may be nil.
+func (c *conn) stream(s grpc.ServerStream) grpc.ServerStream {
+	if c == nil {
+		return s
 	}
-	return next(srv, s)
+	c.header(s.Context())
+	return countedStream{s, c}
 }
 
 type countedStream struct {

@@ -53,7 +53,7 @@ func TestCompletedMessagesAreNotCounted(t *testing.T) {
 	message := wrapperspb.Bytes(make([]byte, 100_000))
 	go io.Copy(io.Discard, client)
 	for range 50 {
-		_, err := Unary(ctx, message, nil, func(context.Context, any) (any, error) { return message, nil })
+		_, err := connOf(ctx).unary(ctx, message, func(context.Context, any) (any, error) { return message, nil })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -65,7 +65,7 @@ func TestCompletedMessagesAreNotCounted(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	Unary(ctx, message, nil, func(context.Context, any) (any, error) { return nil, nil })
+	connOf(ctx).unary(ctx, message, func(context.Context, any) (any, error) { return nil, nil })
 	if in, out := l.unfinished.Load(), l.unread.Load(); in != 0 || out != 0 {
 		t.Errorf("%d bytes of requests and %d of responses are counted", in, out)
 	}
@@ -76,7 +76,7 @@ func TestCompletedMessagesAreNotCounted(t *testing.T) {
 func TestUnfinishedRequests(t *testing.T) {
 	l := listen(t)
 	_, honest, ctx := pair(t, l)
-	Unary(ctx, wrapperspb.Bytes(nil), nil, func(context.Context, any) (any, error) { return nil, nil })
+	connOf(ctx).unary(ctx, wrapperspb.Bytes(nil), func(context.Context, any) (any, error) { return nil, nil })
 	_, greedy, _ := pair(t, l)
 	honest.received(1 << 20)
 	greedy.received(1 << 20)
@@ -105,7 +105,7 @@ func TestSmallConnectionsStayOpen(t *testing.T) {
 	small := wrapperspb.Bytes(make([]byte, 100))
 	for range 3 {
 		l.looked.Store(-int64(relieveEvery))
-		Unary(ctx, small, nil, func(context.Context, any) (any, error) { return small, nil })
+		connOf(ctx).unary(ctx, small, func(context.Context, any) (any, error) { return small, nil })
 		l.looked.Store(-int64(relieveEvery))
 		honest.received(100)
 	}
@@ -155,7 +155,7 @@ func TestMostUnread(t *testing.T) {
 		t.Error(err)
 	}
 	l.MostUnread = 1000
-	if err := server.answer(wrapperspb.Bytes(make([]byte, 1000))); status.Code(err) != codes.ResourceExhausted {
+	if err := server.send(t.Context(), wrapperspb.Bytes(make([]byte, 1000))); status.Code(err) != codes.ResourceExhausted {
 		t.Errorf("a large response: %v", err)
 	}
 	if _, err := server.Write([]byte("x")); err != nil {
@@ -179,4 +179,6 @@ func TestAcknowledgementsNotCounted(t *testing.T) {
 }
 
 // answer counts a response without waiting for room.
-func (c *conn) answer(m proto.Message) error { return c.count(int64(proto.Size(m))) }
+func (c *conn) answer(m proto.Message) error {
+	return c.count(footprintOf(context.Background(), m, int64(proto.Size(m))))
+}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/rlimit"
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // Listener accepts every connection, and closes another one if there are too many. That is the one that
@@ -28,6 +29,9 @@ type Listener struct {
 	Burst int64
 	limit int
 	born  time.Time // all times are durations since this time
+
+	closed atomic.Bool
+	shrank chan struct{} // woken when the listener or a connection is closed
 
 	counts     atomic.Bool  // whether the server uses the interceptors
 	unfinished atomic.Int64 // total size for all connections
@@ -51,7 +55,7 @@ func New(l net.Listener, limit int) *Listener {
 	if limit <= 0 {
 		limit = DefaultLimit()
 	}
-	return &Listener{Listener: l, MostUnread: mostUnread, Burst: mostBurst, limit: limit, born: time.Now(), conns: make(map[*conn]struct{})}
+	return &Listener{Listener: l, MostUnread: mostUnread, Burst: mostBurst, limit: limit, born: time.Now(), shrank: make(chan struct{}, 1), conns: make(map[*conn]struct{})}
 }
 
 // DefaultLimit returns a quarter of the number of files that the process may open, but at least 16
@@ -79,6 +83,14 @@ func (l *Listener) Accept() (net.Conn, error) {
 		quiet.Close()
 	}
 	return c, nil
+}
+
+// Close implements net.Listener.
+func (l *Listener) Close() error {
+	err := l.Listener.Close()
+	l.closed.Store(true)
+	wait.Wake(l.shrank)
+	return err
 }
 
 func (l *Listener) now() int64 { return int64(time.Since(l.born)) }
@@ -116,6 +128,9 @@ type conn struct {
 	foreign atomic.Bool  // whether the first bytes belong to neither HTTP/2 nor TLS
 	counted atomic.Bool  // whether a server that reports complete requests has taken the connection
 	peer    atomic.Bool  // whether it has called the peer service
+	client  atomic.Bool  // whether it has called any other service
+
+	callers atomic.Pointer[callers] // of its server; nil before the first call
 
 	unfinished backlog                       // incomplete requests
 	grew       atomic.Int64                  // when the client last sent part of them
@@ -187,6 +202,7 @@ func (c *conn) Close() error {
 	delete(c.owner.conns, c)
 	c.pauseLocked(false)
 	c.owner.mu.Unlock()
+	wait.Wake(c.owner.shrank)
 	byRemote.CompareAndDelete(c.RemoteAddr(), c)
 	c.owner.unread.Add(-c.unread.end())
 	c.owner.unfinished.Add(-c.unfinished.end())

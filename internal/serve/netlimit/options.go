@@ -1,7 +1,6 @@
 package netlimit
 
 import (
-	"context"
 	"time"
 
 	"google.golang.org/grpc"
@@ -30,36 +29,13 @@ const (
 // ServerOptions implements replkv.ServerOptions. isPeer reports whether a method belongs to the
 // peer service.
 func ServerOptions(isPeer func(fullMethod string) bool) []grpc.ServerOption {
-	peers := peerMethods(isPeer)
+	s := &callers{isPeer: isPeer, idle: make(chan struct{}, 1)}
 	return []grpc.ServerOption{
 		grpc.MaxConcurrentStreams(maxStreams),
-		grpc.ChainUnaryInterceptor(peers.unary, Unary), grpc.ChainStreamInterceptor(peers.stream, Stream),
+		grpc.ChainUnaryInterceptor(s.unary), grpc.ChainStreamInterceptor(s.stream),
 		grpc.InitialWindowSize(peerWindow), grpc.InitialConnWindowSize(2 * peerWindow),
 		grpc.ConnectionTimeout(handshakeTimeout), grpc.MaxHeaderListSize(maxHeaderBytes),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 30 * time.Second, Timeout: 20 * time.Second}),
 		grpc.NumStreamWorkers(streamWorkers),
 	}
-}
-
-// peerMethods marks the connections of members, which do not wait for a dense listener. A client
-// that poses as a member gains nothing else, because all other limits apply to members too.
-type peerMethods func(fullMethod string) bool
-
-func (isPeer peerMethods) mark(ctx context.Context, fullMethod string) {
-	if !isPeer(fullMethod) {
-		return
-	}
-	if c := connOf(ctx); c != nil {
-		c.peer.Store(true)
-	}
-}
-
-func (isPeer peerMethods) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-	isPeer.mark(ctx, info.FullMethod)
-	return next(ctx, req)
-}
-
-func (isPeer peerMethods) stream(srv any, s grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-	isPeer.mark(s.Context(), info.FullMethod)
-	return next(srv, s)
 }

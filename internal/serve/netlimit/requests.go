@@ -1,6 +1,7 @@
 package netlimit
 
 import (
+	"context"
 	"math"
 	"time"
 
@@ -50,8 +51,15 @@ func (c *conn) received(n int) {
 	}
 }
 
-// request subtracts a request that has arrived in full. The size of its frames and headers is
-// unknown, so request makes a generous estimate.
+// header subtracts the metadata of a call.
+func (c *conn) header(ctx context.Context) {
+	if c != nil {
+		c.owner.unfinished.Add(-c.unfinished.take(headerBytes(ctx) + framingBytes))
+	}
+}
+
+// request subtracts a request that has arrived in full. The size of its frames is unknown, so
+// request makes a generous estimate.
 func (c *conn) request(m any) {
 	if c == nil {
 		return

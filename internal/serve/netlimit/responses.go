@@ -42,8 +42,12 @@ func (c *conn) send(ctx context.Context, m proto.Message) error {
 		return nil
 	}
 	l, n := c.owner, int64(proto.Size(m))
-	if n > l.MostUnread || c.hasRoom(n) {
-		return c.count(n)
+	if n > l.MostUnread {
+		return status.Errorf(codes.ResourceExhausted, "the response has %d bytes, but the server sends at most %d: request less at a time", n, l.MostUnread)
+	}
+	f := footprintOf(ctx, m, n)
+	if c.hasRoom(f.memory) {
+		return c.count(f)
 	}
 	waiting := l.waiting.Add(n)
 	defer l.waiting.Add(-n)
@@ -56,13 +60,13 @@ func (c *conn) send(ctx context.Context, m proto.Message) error {
 	case <-ctx.Done():
 		return status.FromContextError(ctx.Err()).Err()
 	}
-	for shrank, least := time.Now(), c.unwritten(); !c.hasRoom(n); {
+	for shrank, least := time.Now(), c.unwritten(); !c.hasRoom(f.memory); {
 		if now := c.unwritten(); now <= least-progressBytes {
 			shrank, least = time.Now(), now
 		}
-		fits, still := l.unread.Load()+n <= l.MostUnread, time.Since(shrank)
+		fits, still := l.unread.Load()+f.wire <= l.MostUnread, time.Since(shrank)
 		if (fits && (c.unread.size() == 0 || still > stalledAfter)) || still > roomPatience {
-			c.expectReading(n)
+			c.expectReading(f)
 			break
 		}
 		l.relieve()
@@ -72,21 +76,20 @@ func (c *conn) send(ctx context.Context, m proto.Message) error {
 			return status.FromContextError(ctx.Err()).Err()
 		}
 	}
-	return c.count(n)
+	return c.count(f)
 }
 
 // unwritten returns a number that falls only if the client reads its backlog. The backlog itself
 // also shrinks by the framing of other calls.
 func (c *conn) unwritten() int64 { return c.unread.onWire() + c.framing.Load() }
 
-// expectReading gives the client time to begin with a response of n bytes. gRPC first encodes it,
-// which takes up to 10 ns for each byte.
-func (c *conn) expectReading(n int64) { c.moved.Store(c.owner.now() + 10*n) }
+// expectReading gives the client time to begin with a response, which gRPC first has to encode.
+func (c *conn) expectReading(f footprint) { c.moved.Store(c.owner.now() + int64(f.encoding)) }
 
-// hasRoom reports whether a response of n bytes may be sent without regard to the others.
-func (c *conn) hasRoom(n int64) bool {
-	l, memory := c.owner, bufferBytes(n)
-	if total := l.unread.Load() + memory; total <= maxUnread || (n <= smallResponse && total <= l.MostUnread) {
+// hasRoom reports whether a response of this much memory may be sent without regard to the others.
+func (c *conn) hasRoom(memory int64) bool {
+	l := c.owner
+	if total := l.unread.Load() + memory; total <= maxUnread || (memory <= smallResponse && total <= l.MostUnread) {
 		return true
 	}
 	l.mu.Lock()
@@ -96,24 +99,19 @@ func (c *conn) hasRoom(n int64) bool {
 
 func (l *Listener) shareOfUnreadLocked() int64 { return maxUnread / int64(max(1, len(l.conns))) }
 
-// count counts a message of n bytes that is about to be sent. It returns an error if the connection
-// is closed or the message is too large.
-func (c *conn) count(n int64) error {
-	if n > c.owner.MostUnread {
-		return status.Errorf(codes.ResourceExhausted, "the response has %d bytes, but the server sends at most %d: request less at a time", n, c.owner.MostUnread)
-	}
+// count counts a message that is about to be sent. It returns an error if the connection is closed.
+func (c *conn) count(f footprint) error {
 	// The client also sends acknowledgements and pings. Subtract these bytes, because they do not
 	// belong to requests.
-	c.owner.unfinished.Add(-c.unfinished.take(128 + n/64))
-	c.framing.Add(framingBytes + n/64)
+	c.owner.unfinished.Add(-c.unfinished.take(128 + f.wire/64))
+	c.framing.Add(framingBytes + f.wire/64)
 	if c.unread.size() == 0 { // the client had nothing to read until now
-		c.expectReading(n)
+		c.expectReading(f)
 	}
-	memory := bufferBytes(n)
-	if !c.unread.add(n, memory) {
+	if !c.unread.add(f.wire, f.memory) {
 		return errClosed
 	}
-	if c.owner.unread.Add(memory) > maxUnread {
+	if c.owner.unread.Add(f.memory) > maxUnread {
 		c.owner.relieve()
 	}
 	return nil
