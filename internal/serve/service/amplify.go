@@ -1,11 +1,8 @@
 package service
 
 import (
-	"context"
 	"fmt"
-	"slices"
 
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -27,30 +24,8 @@ const (
 	smallRequest = 64 << 10
 )
 
-// register is like s.RegisterService, except that all unary methods refuse requests with too many
-// messages, and those that write also refuse unknown fields.
-func register(s grpc.ServiceRegistrar, desc grpc.ServiceDesc, impl any) {
-	desc.Methods = slices.Clone(desc.Methods)
-	for i := range desc.Methods {
-		next, name := desc.Methods[i].Handler, desc.Methods[i].MethodName
-		writes := !reads[name]
-		desc.Methods[i].Handler = func(srv any, ctx context.Context, decode func(any) error, in grpc.UnaryServerInterceptor) (any, error) {
-			return next(srv, ctx, func(m any) error {
-				req := m.(proto.Message)
-				if err := decode(bounded{req}); err != nil || !writes {
-					return err
-				}
-				if err := knownFields(req); err != nil {
-					return notDone(name, err)
-				}
-				return nil
-			}, in)
-		}
-	}
-	s.RegisterService(&desc, impl)
-}
-
-// bounded is a message that cannot be decoded if it contains too many other messages.
+// bounded is a message that cannot be decoded if it contains too many other messages. The
+// application's codec and stats handlers receive it, so it must work like any other message.
 type bounded struct{ proto.Message }
 
 func (b bounded) ProtoReflect() protoreflect.Message {
@@ -61,17 +36,21 @@ func (b bounded) ProtoReflect() protoreflect.Message {
 // every field.
 func (b bounded) Reset() {}
 
+// ProtoMessage and String complete protobuf's first API.
+func (b bounded) ProtoMessage()  {}
+func (b bounded) String() string { return fmt.Sprint(b.Message) }
+
 type boundedReflection struct{ protoreflect.Message }
 
 func (r boundedReflection) ProtoMethods() *protoiface.Methods {
-	m := *r.Message.ProtoMethods()
-	decode := m.Unmarshal
+	inner := r.Message.ProtoMethods()
+	m := protoiface.Methods{Flags: inner.Flags} // the other fast paths panic for a wrapper
 	m.Unmarshal = func(in protoiface.UnmarshalInput) (protoiface.UnmarshalOutput, error) {
 		if len(in.Buf) > smallRequest && messages(r.Descriptor(), in.Buf, maxMessages, maxNesting) < 0 {
 			return protoiface.UnmarshalOutput{}, fmt.Errorf("the request contains more than %d messages, or nests them more than %d levels deep", maxMessages, maxNesting)
 		}
 		in.Message = r.Message
-		return decode(in)
+		return inner.Unmarshal(in)
 	}
 	return &m
 }
