@@ -16,6 +16,7 @@ import (
 
 	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/base/remote"
 	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/codec/command"
@@ -56,8 +57,10 @@ func (b bridged) Bulk(ctx context.Context, message string, args ...any) {
 }
 
 func (bridged) WithUser(ctx context.Context, name func() string) context.Context {
-	return audit.WithUser(ctx, name)
+	return audit.WithUser(remote.Mark(ctx), name)
 }
+
+func (b bridged) Served() context.Context { return b.db.clients().served }
 
 func (b bridged) Handshake(from net.Addr, err error) { b.db.audit.Handshake(from, err) }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/readat"
+	"github.com/replkv/replkv/internal/base/remote"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/timeouts"
@@ -19,8 +20,6 @@ import (
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
-
-	"google.golang.org/grpc/peer"
 )
 
 func checkReadOptions(o *kv.ReadOptions) error {
@@ -421,14 +420,14 @@ func (db *DB) needsRepair(err error) error {
 	return unserved{err}
 }
 
-// awaitRepair reports whether the state of a generation has been replaced before the call has ended. A call that
-// has arrived over gRPC waits only briefly, because its client can ask another member.
+// awaitRepair reports whether the state of a generation has been replaced before the call has ended. The call
+// of a remote client waits only briefly, because that client can ask another member.
 func (db *DB) awaitRepair(ctx context.Context, g *generation) bool {
 	if !db.dir.HasPeers() {
 		return false
 	}
 	var brief <-chan time.Time
-	if _, remote := peer.FromContext(ctx); remote {
+	if remote.Is(ctx) {
 		brief = time.After(timeouts.AwaitRepair.Of(db.cfg.ElectionTimeout))
 	}
 	select {

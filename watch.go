@@ -46,15 +46,15 @@ func (h history) Changes(q store.ChangesQuery) (store.ChangesPage, error) {
 // etcd's API share one copy of a change above 2 KiB. For a client that does not read, gRPC holds about 64 KiB and up to
 // two more messages, in buffers that can be five times their size.
 func (db *DB) Watch(ctx context.Context, r Range, opts ...WatchOption) iter.Seq2[Change, error] {
-	return db.watch(ctx, watch.Options{Range: r, WatchOptions: kv.WatchOptionsOf(opts)})
+	return db.watch(ctx, db.serving, watch.Options{Range: r, WatchOptions: kv.WatchOptionsOf(opts)})
 }
 
-func (db *DB) watch(ctx context.Context, o watch.Options) iter.Seq2[Change, error] {
+func (db *DB) watch(ctx, until context.Context, o watch.Options) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
 		o := o // each loop determines its own start revision
 		err := db.beginWatch(ctx, &o)
 		if err == nil {
-			err = db.watchEnded(ctx, db.watches.Watch(ctx, db.serving, o, func(c Change) bool { return yield(c, nil) }))
+			err = db.watchEnded(ctx, db.watches.Watch(ctx, until, o, func(c Change) bool { return yield(c, nil) }))
 		}
 		if err != nil {
 			yield(Change{}, err)
@@ -140,5 +140,5 @@ func (w LoopedWatch) RequestProgress() { w.w.RequestProgress() }
 // Watch implements service.Backend. Package service passes changes on without modifying them, so
 // the watches can share them.
 func (b serviceBackend) Watch(ctx context.Context, r Range, opts ...WatchOption) iter.Seq2[Change, error] {
-	return b.DB.watch(ctx, watch.Options{Range: r, WatchOptions: kv.WatchOptionsOf(opts), Shared: true})
+	return b.DB.watch(ctx, b.clients().served, watch.Options{Range: r, WatchOptions: kv.WatchOptionsOf(opts), Shared: true})
 }

@@ -19,8 +19,9 @@ import (
 // vacancyField lets replkv reach Transport.vacancy.
 type vacancyField = hidden.Field[vacancy.Peers]
 
-// vacancyPeers implements vacancy.Peers.
+// vacancyPeers implements vacancy.Peers and vacancy.Appends.
 type vacancyPeers struct {
+	newestStream
 	t     *Transport
 	lost  chan struct{} // capacity 1
 	voter vacancy.Voter // may be nil

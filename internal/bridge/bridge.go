@@ -99,7 +99,8 @@ type Auditor interface {
 	// Bulk logs that many keys were read or deleted, at a limited rate.
 	Bulk(ctx context.Context, message string, args ...any)
 	// WithUser adds the attribute "user" to the lines of ctx, also to those of the store's own
-	// methods, unless name returns "".
+	// methods, unless name returns "". It also marks ctx as the call of a remote client, so a
+	// service must call it for each request.
 	WithUser(ctx context.Context, name func() string) context.Context
 	// Handshake logs the error of a server's TLS handshake, at a limited rate.
 	Handshake(from net.Addr, err error)
@@ -144,6 +145,16 @@ type KeepAlives interface {
 
 // KeepAlivesOf returns that part of s.
 func KeepAlivesOf(s Store) KeepAlives { return s.(KeepAlives) }
+
+// Clients is a further part of each Store.
+type Clients interface {
+	// Served returns a context that ends when remote clients should move to other members. A
+	// service must then end its endless calls, because DB.ShutdownWith waits for all calls.
+	Served() context.Context
+}
+
+// ClientsOf returns that part of s.
+func ClientsOf(s Store) Clients { return s.(Clients) }
 
 // SeedReader makes replkv.Restore take the data from a Seed instead of a backup.
 type SeedReader struct{ Seed Seed }

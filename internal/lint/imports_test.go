@@ -148,12 +148,12 @@ var importRules = []importRule{
 	},
 	{
 		why:   "test helpers would add package testing, and its flags, to the application",
-		but:   []string{"replkvtest", "store/raftlog/logtest", "internal/testkit/kvtest", "internal/testkit/testcert", "internal/testkit/cluster", "internal/testkit/membucket", "internal/testkit/interrupt"},
+		but:   []string{"internal/testkit/appserver", "replkvtest", "store/raftlog/logtest", "internal/testkit/kvtest", "internal/testkit/testcert", "internal/testkit/cluster", "internal/testkit/membucket", "internal/testkit/interrupt"},
 		never: []string{"testing", "./replkvtest"},
 	},
 	{
 		why:   "the fake network is only for tests",
-		but:   []string{"replkvtest", "transport/memnet", "internal/testkit/cluster"},
+		but:   []string{"internal/testkit/appserver", "replkvtest", "transport/memnet", "internal/testkit/cluster"},
 		never: []string{"./transport/memnet"},
 	},
 	{

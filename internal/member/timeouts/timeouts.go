@@ -64,6 +64,8 @@ const (
 const (
 	AnswerEarly  Multiple = 1.0 / 4 // before its deadline, so that the caller still learns why a change was not made
 	LastLook     Multiple = 1.0 / 2 // at the members that remain; a running one answers sooner
+	FirstStream  Multiple = 2       // for a successor to win its election, connect, and open an append stream
+	NextStream   Multiple = 1.0 / 2 // for the leader to replace that stream; it sends at least every two heartbeats
 	Resign       Multiple = 2       // left at the end of Shutdown, for LastLook and a transfer of the leadership
 	LeaveAlone   Multiple = 1.0 / 4 // to close a store without peers
 	LeaveFixed   Multiple = 3       // to transfer the leadership, and see the successor

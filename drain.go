@@ -1,0 +1,139 @@
+package replkv
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/bridge/vacancy"
+	"github.com/replkv/replkv/internal/member/timeouts"
+	"github.com/replkv/replkv/internal/serve/netlimit"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/transport/peerpb"
+)
+
+// This file stops the application's gRPC server together with the store.
+
+// shutdownWithLimit stands in for a missing deadline. It fits into Kubernetes' grace period.
+const shutdownWithLimit = 25 * time.Second
+
+// ShutdownWith stops the application's gRPC server gracefully, and then does what [DB.Shutdown]
+// does. Running handlers can still use the store, and the watches of the store's clients continue
+// on other members. End the application's own endless streams first. Allow 25 s, which is also the
+// limit if ctx has no deadline.
+//
+// The store waits for the handlers for at most half of the time that is left. After that, their
+// calls of the store return ErrClosed. If the server is still busy when ctx is done, ShutdownWith
+// cancels its calls, and returns ctx's error without waiting for the handlers.
+//
+// If srv also serves the peers, the member first hands over its vote and its leadership. Handlers
+// can then use the store for about 6 s, provided that the other members keep their leader and have
+// a quorum by themselves. Without [ServerOptions] and [LimitListener], ShutdownWith cannot see when
+// the handlers of such a server have finished, and takes about 8 s.
+//
+// gRPC cannot stop the calls of [grpc.Server.ServeHTTP] gracefully, and cancels them.
+func (db *DB) ShutdownWith(ctx context.Context, srv *grpc.Server) error {
+	if srv == nil {
+		return fmt.Errorf("replkv: ShutdownWith: %w: the gRPC server is nil", ErrInvalidArgument)
+	}
+	if _, limited := ctx.Deadline(); !limited {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, shutdownWithLimit)
+		defer cancel()
+	}
+	db.group.Stop()
+	leave := db.group.Leave
+	_, shared := srv.GetServiceInfo()[peerpb.Peer_ServiceDesc.ServiceName]
+	if shared && len(db.group.Members()) > 1 && db.Err() == nil {
+		unreplaced := db.stepAside(ctx)
+		leave = func(context.Context) error { return unreplaced }
+	}
+	stopped := make(chan struct{})
+	go func() {
+		defer close(stopped)
+		srv.GracefulStop()
+	}()
+	db.clients().dismiss(ErrClosed)
+	db.awaitHandlers(ctx, stopped, shared)
+	err := db.shutdown(ctx, leave)
+	select {
+	case <-stopped:
+	case <-ctx.Done():
+	}
+	select {
+	case <-stopped:
+		return err
+	default:
+		go srv.Stop() // it waits for handshakes, and with grpc.WaitForHandlers for the handlers
+		return errors.Join(err, fmt.Errorf("replkv: ShutdownWith: canceled the server's remaining calls: %w", kv.Ended(ctx)))
+	}
+}
+
+// stepAside does all that needs new calls from the peers, which a stopping server refuses. The
+// member then follows the leader through one fresh append stream. The error is that of Leave.
+func (db *DB) stepAside(ctx context.Context) error {
+	if !db.isSoleVoter() { // it would seal the leases, which the handlers still use
+		db.recordLeases(ctx, recordLimit)
+	}
+	unreplaced := db.group.Leave(ctx)
+	_ = db.group.Resign(ctx) // shutdown tries again, and reports the error
+	if _, _, leads := db.node.Leader(); !leads {
+		db.appends().RenewAppends()
+		db.awaitAppends(ctx, timeouts.FirstStream)
+	}
+	return unreplaced
+}
+
+func (db *DB) appends() vacancy.Appends { return vacancy.AppendsOf(*hidden.Of(db.trans)) }
+
+// awaitAppends returns the context of the leader's append stream, or nil if it opens none.
+func (db *DB) awaitAppends(ctx context.Context, patience timeouts.Multiple) context.Context {
+	ctx, cancel := context.WithTimeout(ctx, min(halfLeft(ctx), db.busy.Allow(patience.Of(db.cfg.ElectionTimeout))))
+	defer cancel()
+	return db.appends().AwaitAppends(ctx)
+}
+
+// halfLeft returns half of the time until the deadline, which ctx must have.
+func halfLeft(ctx context.Context) time.Duration {
+	end, _ := ctx.Deadline()
+	return time.Until(end) / 2
+}
+
+// awaitHandlers returns when the handlers of a stopping server no longer need the store, or the
+// store cannot serve them any longer.
+func (db *DB) awaitHandlers(ctx context.Context, stopped <-chan struct{}, shared bool) {
+	ctx, cancel := context.WithTimeout(ctx, halfLeft(ctx))
+	defer cancel()
+	if shared { // the append stream keeps the server from stopping; it ends with the store
+		go func() {
+			defer cancel()
+			stream := db.appends().AwaitAppends(ctx)
+			for stream != nil && !netlimit.AwaitOnlyPeers(stream) {
+				stream = db.awaitAppends(ctx, timeouts.NextStream) // gRPC accepts calls until all handshakes have ended
+			}
+		}()
+	}
+	select {
+	case <-stopped:
+	case <-ctx.Done():
+	case <-db.ctx.Done():
+	}
+}
+
+// remoteClients ends the endless calls of the store's clients, which GracefulStop would wait for.
+type remoteClients struct {
+	once    sync.Once
+	served  context.Context // a child of DB.serving
+	dismiss context.CancelCauseFunc
+}
+
+func (db *DB) clients() *remoteClients {
+	c := &db.remoteClients
+	c.once.Do(func() { c.served, c.dismiss = context.WithCancelCause(db.serving) })
+	return c
+}

@@ -1,0 +1,2 @@
+// Package mounted tests the store on an application's own gRPC server, that of package appserver.
+package mounted

@@ -1,0 +1,60 @@
+//go:build full
+
+package upgrade
+
+import (
+	"context"
+	"net"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/client"
+	"github.com/replkv/replkv/internal/testkit/cluster"
+)
+
+// TestShutdownWithBesideV060 stops a leader whose server carries its peers, which run v0.6.0. One
+// of its handlers keeps using the store.
+func TestShutdownWithBesideV060(t *testing.T) {
+	op := newOperator(t, v060)
+	op.startMembers()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	db, err := replkv.Open(replkv.Config{Dir: t.TempDir(), ID: "new", Addr: l.Addr().String(), Join: op.endpoints, InsecurePeers: true})
+	must(t, err)
+	defer db.Close()
+	running := make(chan struct{})
+	handled := make(chan error, 1)
+	useStore := sync.OnceValue(func() (err error) {
+		close(running)
+		for end := time.Now().Add(4 * time.Second); err == nil && time.Now().Before(end); {
+			if _, err = db.Set(ctx, "order", nil); err == nil {
+				_, err = db.Get(ctx, "order")
+			}
+		}
+		return err
+	})
+	srv := grpc.NewServer(replkv.ServerOptions()...)
+	defer srv.Stop()
+	must(t, db.RegisterPeer(srv))
+	must(t, db.RegisterClient(srv, replkv.Authorize(func(context.Context, replkv.Access) error { return useStore() })))
+	go srv.Serve(replkv.LimitListener(l, 0))
+	must(t, db.Ready(ctx))
+	must(t, cluster.Poll(patience, func() bool { return db.TransferLeadership(ctx, "new") == nil }))
+
+	c, err := client.Dial(client.Config{Endpoints: []string{l.Addr().String()}, Insecure: true})
+	must(t, err)
+	defer c.Close()
+	go func() {
+		_, err := c.Get(ctx, "order")
+		handled <- err
+	}()
+	<-running
+	must(t, db.ShutdownWith(ctx, srv))
+	must(t, <-handled)
+}
