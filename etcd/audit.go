@@ -58,8 +58,8 @@ func (s *server) auditRefusal(ctx context.Context, op string, request any, err e
 	return true
 }
 
-// beginCall prepares the context of a call. user returns the name of its caller, or "". It looks
-// that up only once.
+// beginCall prepares the context of a call, and marks it as remote. user returns the name of its
+// caller, or "". It looks that up only once.
 func (s *server) beginCall(ctx context.Context) (_ context.Context, user func() string) {
 	ctx = s.guard.expiry.beginCall(ctx)
 	user = sync.OnceValue(func() string {

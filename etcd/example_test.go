@@ -1,8 +1,12 @@
 package etcd_test
 
 import (
+	"context"
 	"log"
 	"net"
+	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
@@ -24,8 +28,19 @@ func ExampleRegister() {
 	}
 	defer db.Close()
 	listener, err := net.Listen("tcp", "127.0.0.1:2379")
-	if err == nil {
-		err = srv.Serve(listener)
+	if err != nil {
+		log.Fatal(err)
 	}
-	log.Print(err)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	failed := make(chan error, 1)
+	go func() { failed <- srv.Serve(listener) }()
+	select {
+	case <-ctx.Done():
+	case err := <-failed:
+		log.Print(err)
+	}
+	if err := db.ShutdownWith(context.Background(), srv); err != nil {
+		log.Print(err)
+	}
 }

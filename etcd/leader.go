@@ -73,6 +73,11 @@ func (r registrar) RegisterService(d *grpc.ServiceDesc, service any) {
 	for i, s := range d.Streams {
 		desc.Streams[i].Handler = func(service any, stream grpc.ServerStream) error {
 			ctx, _ := r.beginCall(stream.Context())
+			if slices.Contains(endless, s.StreamName) {
+				var cancel context.CancelFunc
+				ctx, cancel = r.whileServed(ctx)
+				defer cancel()
+			}
 			err := r.authorized(ctx, s.StreamName, func(ctx context.Context) error {
 				return r.logLimit(s.StreamName, r.stream(service, streamWith{stream, ctx}, s.Handler))
 			})
@@ -81,6 +86,19 @@ func (r registrar) RegisterService(d *grpc.ServiceDesc, service any) {
 		}
 	}
 	r.ServiceRegistrar.RegisterService(&desc, service)
+}
+
+// endless are the streams that do not end by themselves.
+var endless = []string{"Watch", "LeaseKeepAlive", "Observe"}
+
+// whileServed returns a context that also ends when clients should move to other members.
+func (s *server) whileServed(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	stop := context.AfterFunc(s.served, func() { cancel(rpctypes.ErrGRPCStopped) })
+	return ctx, func() {
+		stop()
+		cancel(nil)
+	}
 }
 
 func (s *server) unary(ctx context.Context, req any, next grpc.UnaryHandler) (any, error) {

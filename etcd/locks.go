@@ -26,7 +26,7 @@ func registerLocks(srv *server, s grpc.ServiceRegistrar) {
 	c.KV = clientv3.NewKVFromKVClient(adapter.KvServerToKvClient(lockKV{&kvServer{server: srv}}), c)
 	c.Lease = lockLeases{clientv3.NewLeaseFromLeaseClient(adapter.LeaseServerToLeaseClient(&leaseServer{server: srv}), c, 0)}
 	c.Watcher = lockWatcher{server: srv}
-	v3lockpb.RegisterLockServer(s, lockServer{v3lock.NewLockServer(c), srv.db})
+	v3lockpb.RegisterLockServer(s, lockServer{v3lock.NewLockServer(c), srv})
 	v3electionpb.RegisterElectionServer(s, electionServer{v3election.NewElectionServer(c), srv, c})
 }
 
@@ -47,11 +47,11 @@ func (s lockKV) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, err
 
 type lockServer struct {
 	v3lockpb.LockServer
-	db *replkv.DB
+	srv *server
 }
 
 func (s lockServer) Lock(ctx context.Context, r *v3lockpb.LockRequest) (*v3lockpb.LockResponse, error) {
-	return untilClosed(ctx, s.db, s.LockServer.Lock, r)
+	return untilClosed(ctx, s.srv, s.LockServer.Lock, r)
 }
 
 type electionServer struct {
@@ -61,7 +61,7 @@ type electionServer struct {
 }
 
 func (s electionServer) Campaign(ctx context.Context, r *v3electionpb.CampaignRequest) (*v3electionpb.CampaignResponse, error) {
-	return untilClosed(ctx, s.srv.db, s.campaign, r)
+	return untilClosed(ctx, s.srv, s.campaign, r)
 }
 
 // campaign is like etcd's Campaign, but withdraws the candidate after any error. etcd does so only if
@@ -84,7 +84,7 @@ func (s electionServer) campaign(ctx context.Context, r *v3electionpb.CampaignRe
 }
 
 func (s electionServer) Observe(r *v3electionpb.LeaderRequest, stream v3electionpb.Election_ObserveServer) error {
-	_, err := untilClosed(stream.Context(), s.srv.db, func(ctx context.Context, r *v3electionpb.LeaderRequest) (any, error) {
+	_, err := untilClosed(stream.Context(), s.srv, func(ctx context.Context, r *v3electionpb.LeaderRequest) (any, error) {
 		if err := s.ElectionServer.Observe(r, observer{stream, ctx}); err != nil {
 			return nil, err
 		}
@@ -104,18 +104,18 @@ func (o observer) Context() context.Context { return o.ctx }
 
 // untilClosed runs a call that may wait for other clients, and ends it when the store is closed.
 // Otherwise, etcd's client would keep trying to watch the closed store.
-func untilClosed[Req, Resp any](ctx context.Context, db *replkv.DB, call func(context.Context, Req) (Resp, error), r Req) (Resp, error) {
+func untilClosed[Req, Resp any](ctx context.Context, s *server, call func(context.Context, Req) (Resp, error), r Req) (Resp, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
 		select {
-		case <-db.Done():
+		case <-s.db.Done():
 			cancel()
 		case <-ctx.Done():
 		}
 	}()
 	resp, err := call(ctx, r)
-	if err != nil && db.Err() != nil {
+	if err != nil && (s.served.Err() != nil || s.db.Err() != nil) {
 		err = rpctypes.ErrGRPCStopped
 	}
 	return resp, err
@@ -144,6 +144,8 @@ func (w lockWatcher) Watch(ctx context.Context, key string, opts ...clientv3.OpO
 	op, out := clientv3.OpGet(key, opts...), make(chan clientv3.WatchResponse)
 	go func() {
 		defer close(out)
+		ctx, cancel := w.whileServed(ctx) // ends only the calls that wait for another client
+		defer cancel()
 		keys := keyRange(op.KeyBytes(), op.RangeBytes())
 		permit, denied := w.guard.permit(ctx, keys)
 		for c, err := range w.db.Watch(ctx, keys, replkv.AfterRevision(replkv.Revision(op.Rev()-1))) {

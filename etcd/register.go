@@ -93,7 +93,7 @@ func Register(db *replkv.DB, s grpc.ServiceRegistrar, o Options) error {
 	}
 	store := bridge.Of(db)
 	store.KeepAgedEvents() // etcd keeps the events of the compacted revision
-	srv := &server{db: db, store: store, audit: bridge.AuditorOf(store), timing: timingOf(store.ElectionTimeout()), Options: o, guard: &guard{db: db, certificates: o.ClientCertAuth}}
+	srv := &server{db: db, store: store, served: bridge.ClientsOf(store).Served(), audit: bridge.AuditorOf(store), timing: timingOf(store.ElectionTimeout()), Options: o, guard: &guard{db: db, certificates: o.ClientCertAuth}}
 	srv.guard.expiry = &expiry{ttl: o.TokenTTL, format: func() replkv.Format { return srv.now().format }, used: map[[sha256.Size]byte]time.Time{}}
 	counts := &watchCounts{most: cmp.Or(o.MaxConnectionWatches, 100_000), of: map[any]int{}}
 	if o.Operators {
@@ -122,6 +122,7 @@ type server struct {
 	Options
 	db     *replkv.DB
 	store  bridge.Store
+	served context.Context // see bridge.Clients
 	audit  bridge.Auditor
 	timing timing
 	guard  *guard
