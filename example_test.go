@@ -3,6 +3,7 @@ package replkv_test
 import (
 	"context"
 	"crypto/rand"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log"
@@ -16,6 +17,8 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
@@ -273,21 +276,19 @@ func (g guard) stream(srv any, stream grpc.ServerStream, info *grpc.StreamServer
 }
 
 // mount serves peers and clients on the application's own gRPC server.
-func mount(db *replkv.DB) (*grpc.Server, error) {
+func mount(db *replkv.DB, creds credentials.TransportCredentials) (*grpc.Server, error) {
 	g := guard{db}
-	srv := grpc.NewServer(append(replkv.ServerOptions(), grpc.UnaryInterceptor(g.unary), grpc.StreamInterceptor(g.stream))...)
+	srv := grpc.NewServer(append(replkv.ServerOptions(), grpc.Creds(creds),
+		grpc.ChainUnaryInterceptor(g.unary), grpc.ChainStreamInterceptor(g.stream))...)
 	// Register the application's own services and these two before Serve:
 	return srv, errors.Join(db.RegisterPeer(srv), db.RegisterClient(srv))
 }
 
-// stop closes a member and its server. Shutdown comes first because it ends the store's streams,
-// which GracefulStop would wait for.
+// stop finishes the calls of a server, and then stops its member.
 func stop(db *replkv.DB, srv *grpc.Server) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 25*time.Second)
 	defer cancel()
-	err := db.Shutdown(ctx)
-	srv.GracefulStop()
-	return err
+	return db.ShutdownWith(ctx, srv)
 }
 
 // The application's gRPC server serves both peers and clients, and authenticates them in its own
@@ -301,7 +302,7 @@ func ExampleDB_RegisterPeer() {
 	me := replkv.Member{ID: "a", Addr: l.Addr().String()}
 	db, err := replkv.Open(replkv.Config{Dir: dir, ID: me.ID, Addr: me.Addr, InitialCluster: []replkv.Member{me}, InsecurePeers: true})
 	check(err)
-	srv, err := mount(db)
+	srv, err := mount(db, insecure.NewCredentials()) // only for a trial; see the next example
 	check(err)
 	go srv.Serve(replkv.LimitListener(l, 0))
 
@@ -318,6 +319,32 @@ func ExampleDB_RegisterPeer() {
 	// Output:
 	// a stranger: Unauthenticated
 	// a friend: revision 2
+}
+
+// Members with certificates share a port with callers that have none.
+func ExampleDB_RegisterPeer_certificates() {
+	files, err := tlsfiles.Load(slog.Default(), "member.crt", "member.key", "authorities.crt")
+	check(err)
+	members := files.TLS()
+	db, err := replkv.Open(replkv.Config{Dir: "data", Addr: "10.0.0.1:7000",
+		Peers: "a=10.0.0.1:7000,b=10.0.0.2:7000,c=10.0.0.3:7000", PeerTLS: members, PeerCAs: files.CAs})
+	check(err)
+	cert, err := tls.LoadX509KeyPair("shop.crt", "shop.key")
+	check(err)
+	public := &tls.Config{Certificates: []tls.Certificate{cert}}
+	public.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		if hello.ServerName == "shop.example" { // members ask for an ID, or for the host in their address
+			return nil, nil
+		}
+		return members.GetConfigForClient(hello)
+	}
+	srv, err := mount(db, credentials.NewTLS(public))
+	check(err)
+	l, err := net.Listen("tcp", ":7000")
+	check(err)
+	go srv.Serve(replkv.LimitListener(l, 0))
+	check(db.Ready(context.Background())) // after Serve, because it needs the other members
+	check(stop(db, srv))
 }
 
 // ownKeys lets each user read and write the keys that begin with their name. root may do

@@ -115,6 +115,9 @@ func (f *Files) CAs() *x509.CertPool { return f.current().cas }
 // member's Config.PeerTLS. It requires every client to present a certificate from a trusted
 // authority. It also works for clients, but they do not notice new authorities, because crypto/tls
 // provides no way to change RootCAs later.
+//
+// A server ignores a ClientAuth that is set on the result. docs/server.md shows how to admit
+// clients without a certificate.
 func (f *Files) TLS() *tls.Config {
 	cfg := &tls.Config{
 		MinVersion:             tls.VersionTLS12,

@@ -65,7 +65,7 @@ func newService(db *replkv.DB) *service {
 }
 
 // stopTime is how long requests and jobs may go on after a signal.
-const stopTime = 10 * time.Second
+const stopTime = 5 * time.Second
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -102,7 +102,7 @@ func (s *service) run(ctx context.Context, l net.Listener) error {
 	if ctx.Err() == nil {
 		failure = context.Cause(running)
 	}
-	stopping, cancel := context.WithTimeout(context.Background(), 2*stopTime)
+	stopping, cancel := context.WithTimeout(context.Background(), stopTime)
 	defer cancel()
 	err := srv.Shutdown(stopping)
 	parts.Wait()

@@ -15,12 +15,12 @@ import (
 
 // serveClients opens a separate client port for each member, and serves until ctx is done.
 // examples/node shows how peers and clients can share a port.
-func serveClients(ctx context.Context, c *cluster, out io.Writer) error {
+func serveClients(ctx context.Context, c *cluster, out io.Writer) (err error) {
 	failed := make(chan error, size)
 	var servers []*grpc.Server
 	defer func() {
-		for _, s := range servers {
-			s.Stop()
+		for i, s := range servers {
+			err = errors.Join(err, c.dbs[i].ShutdownWith(context.Background(), s))
 		}
 	}()
 	for i, db := range c.dbs {

@@ -20,9 +20,6 @@ import (
 	"github.com/replkv/replkv"
 )
 
-// patience is how long a stopping node waits for any remaining calls, once the store is closed.
-const patience = 5 * time.Second
-
 // listenAndServe opens the port before the directory, so that a node that is accidentally started
 // twice does not touch its data.
 func listenAndServe(ctx context.Context, o options, stdout, stderr io.Writer) error {
@@ -50,7 +47,7 @@ func serve(ctx context.Context, o options, l net.Listener, stdout, stderr io.Wri
 		return err
 	}
 	status := health.NewServer()
-	grpc_health_v1.RegisterHealthServer(srv, status)
+	grpc_health_v1.RegisterHealthServer(srv, healthService{status, ctx})
 	db.ServeHealth(status)     // each service under its own name
 	db.ServeHealth(status, "") // the node as a whole
 	reflection.Register(srv)
@@ -67,7 +64,9 @@ func serve(ctx context.Context, o options, l net.Listener, stdout, stderr io.Wri
 		return err
 	}
 	status.Shutdown()
-	return stop(db, srv)
+	leave, cancel := context.WithTimeout(context.Background(), 25*time.Second)
+	defer cancel()
+	return db.ShutdownWith(leave, srv)
 }
 
 // open opens the store. If the directory already belongs to a cluster, the members given on the
@@ -128,29 +127,4 @@ func announce(db *replkv.DB, o options, stdout, stderr io.Writer) {
 	}
 	s := db.Status()
 	fmt.Fprintf(stdout, "node %s is ready at %s, %d member(s), leader %s, data in %s\n", o.id, o.addr, len(s.Members), s.LeaderID, o.dir)
-}
-
-// stop first closes the store, which ends its streams, and then the server. Other calls, such as a
-// watch on the health service, may never end, so they are given a limited time.
-func stop(db *replkv.DB, srv *grpc.Server) error {
-	ctx, cancel := context.WithTimeout(context.Background(), 25*time.Second)
-	defer cancel()
-	err := db.Shutdown(ctx)
-	if err != nil {
-		err = fmt.Errorf("stopped before all calls had finished: %w", err)
-	}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		srv.GracefulStop()
-	}()
-	t := time.NewTimer(patience)
-	defer t.Stop()
-	select {
-	case <-done:
-	case <-t.C:
-		srv.Stop()
-		<-done
-	}
-	return err
 }

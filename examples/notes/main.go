@@ -43,12 +43,21 @@ func main() {
 	go watch(ctx, db)
 	var sweeping sync.WaitGroup
 	sweeping.Go(func() { sweep(ctx, db, *id) })
-	go func() { log.Fatal(http.ListenAndServe(*addr, routes(db))) }()
+	web := &http.Server{Addr: *addr, Handler: routes(db)}
+	failed := make(chan error, 1)
+	go func() { failed <- web.ListenAndServe() }()
 
 	select {
 	case <-db.Done(): // for example after a disk error
 		log.Fatal(db.Err())
+	case err := <-failed:
+		log.Fatal(err)
 	case <-ctx.Done():
+	}
+	finish, cancelFinish := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancelFinish()
+	if err := web.Shutdown(finish); err != nil { // first, because its handlers use the store
+		log.Print(err)
 	}
 	sweeping.Wait() // without its Release, the next holder would wait for the TTL
 	leave, cancel := context.WithTimeout(context.Background(), 25*time.Second)

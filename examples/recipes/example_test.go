@@ -174,7 +174,11 @@ func ExampleOnePort() {
 	check(err)
 	srv := OnePort(calls, pages)
 	go srv.Serve(replkv.LimitListener(l, 0))
-	defer srv.Close()
+	defer func() { // before the store stops
+		finish, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		defer cancel()
+		check(srv.Shutdown(finish))
+	}()
 
 	resp, err := http.Get("http://" + l.Addr().String())
 	check(err)

@@ -16,7 +16,8 @@ func InPod(getenv func(string) string) replkv.Config {
 		Secret: getenv("REPLKV_SECRET"), ClusterToken: getenv("REPLKV_CLUSTER_TOKEN"), Zone: getenv("REPLKV_ZONE")}
 }
 
-// RunPod answers the probes until ctx is done, or the store stops. End ctx on SIGTERM.
+// RunPod answers the probes until ctx is done, or the store stops. On SIGTERM, finish the
+// application's requests, and then end ctx.
 func RunPod(ctx context.Context, db *replkv.DB, probes net.Listener) error {
 	server := &http.Server{Handler: db.HealthHandler(), ReadHeaderTimeout: 5 * time.Second, IdleTimeout: 5 * time.Minute}
 	go server.Serve(replkv.LimitListener(probes, 128))

@@ -70,9 +70,12 @@ func run(ctx context.Context, cfg replkv.Config, web net.Listener, job func()) e
 		err = db.Err()
 	case err = <-failed:
 	}
+	finish, cancelFinish := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancelFinish()
+	err = errors.Join(err, server.Shutdown(finish), scheduler.Shutdown())
 	leave, cancel := context.WithTimeout(context.Background(), 25*time.Second)
 	defer cancel()
-	return errors.Join(err, server.Shutdown(leave), scheduler.Shutdown(), db.Shutdown(leave)) // the store last, because the others use it
+	return errors.Join(err, db.Shutdown(leave)) // the store last, because the others use it
 }
 
 func pages(db *replkv.DB) http.Handler {
