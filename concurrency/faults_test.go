@@ -17,9 +17,9 @@ type counted struct {
 	views atomic.Int64
 }
 
-func (c *counted) View(ctx context.Context, fn func(*kv.ReadTx) error, opts ...kv.ReadOption) error {
+func (c *counted) Update(ctx context.Context, fn func(*kv.Tx) error) (kv.Revision, error) {
 	c.views.Add(1)
-	return c.Store.View(ctx, fn, opts...)
+	return c.Store.Update(ctx, fn)
 }
 
 // late simulates a slow network: it delays transactions, and tells their callers that the outcome

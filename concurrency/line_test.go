@@ -20,9 +20,9 @@ type scanCounter struct {
 	scans atomic.Int64
 }
 
-func (s *scanCounter) View(ctx context.Context, fn func(*kv.ReadTx) error, opts ...kv.ReadOption) error {
+func (s *scanCounter) Update(ctx context.Context, fn func(*kv.Tx) error) (kv.Revision, error) {
 	s.scans.Add(1)
-	return s.Store.View(ctx, fn, opts...)
+	return s.Store.Update(ctx, fn)
 }
 
 // notComparable cannot be the key of a map.

@@ -253,12 +253,18 @@ func (p *place) shut(ctx context.Context) error {
 	if _, err := p.s.store.Set(ctx, p.gate, nil, kv.WithLease(p.s.lease)); err != nil {
 		return err
 	}
-	it, err := p.s.store.Get(ctx, p.key)
-	if err != nil && !errors.Is(err, kv.ErrNotFound) {
+	get := kv.GetOp(kv.Key(p.key))
+	get.KeysOnly = true
+	res, err := p.s.store.Txn(ctx, kv.Txn{Then: []kv.Op{get}}) // a wrapper could make a Get stale
+	if err != nil {
 		return err
 	}
+	var created kv.Revision
+	if there := res.Results[0].Items; len(there) > 0 {
+		created = there[0].CreateRevision
+	}
 	p.doubt = false
-	p.created(it.CreateRevision)
+	p.created(created)
 	return nil
 }
 
@@ -276,11 +282,9 @@ func (p *place) delete(ctx context.Context) error {
 
 // alone returns ErrLocked if another session is in the queue.
 func (p *place) alone(ctx context.Context) error {
-	return p.s.store.View(ctx, func(tx *kv.ReadTx) error {
-		first, err := p.q.first(tx)
-		if err == nil && first.Key != "" && first.Key != p.key {
-			err = ErrLocked
-		}
-		return err
-	})
+	spots, _, err := p.q.scan(ctx, p.s.store)
+	if err == nil && len(spots) > 0 && spots[0].key != p.key {
+		return ErrLocked
+	}
+	return err
 }

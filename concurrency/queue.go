@@ -42,7 +42,7 @@ func (q queue) first(tx *kv.ReadTx) (first kv.Item, err error) {
 
 // scan returns all places in their order, and the revision at which it has read them.
 func (q queue) scan(ctx context.Context, store kv.KV) (spots []spot, rev kv.Revision, err error) {
-	err = store.View(ctx, func(tx *kv.ReadTx) error {
+	err = viewCurrent(ctx, store, func(tx *kv.ReadTx) error {
 		spots, rev = nil, tx.Revision()
 		for it, err := range tx.Scan(q.keys(), kv.KeysOnly()) {
 			if err != nil {
@@ -71,15 +71,26 @@ func spotAhead(spots []spot, me spot) (string, error) {
 
 // leader returns the first item, or ErrNotFound.
 func (q queue) leader(ctx context.Context, store kv.KV) (leader kv.Item, err error) {
-	err = store.View(ctx, func(tx *kv.ReadTx) error {
-		first, err := q.first(tx)
-		if err == nil && first.Key == "" {
-			err = kv.ErrNotFound
-		}
-		if err == nil {
-			leader, err = tx.Get(first.Key)
+	err = viewCurrent(ctx, store, func(tx *kv.ReadTx) (err error) {
+		leader, err = q.first(tx)
+		if err == nil && leader.Key != "" {
+			leader, err = tx.Get(leader.Key)
 		}
 		return err
 	})
+	if err == nil && leader.Key == "" {
+		err = kv.ErrNotFound
+	}
 	return leader, err
+}
+
+// viewCurrent is a View that is linearizable even if a wrapper of the store adds Local or
+// MaxStaleness to its reads. It uses an Update that writes nothing, which takes no options, and
+// makes the same requests as a View. If the store refuses Updates, its View has to do.
+func viewCurrent(ctx context.Context, store kv.KV, read func(*kv.ReadTx) error) error {
+	_, err := store.Update(ctx, func(tx *kv.Tx) error { return read(&tx.ReadTx) })
+	if err == nil || ctx.Err() != nil || passes(failed("", kv.OutcomeNotDone, err)) {
+		return err
+	}
+	return store.View(ctx, read)
 }

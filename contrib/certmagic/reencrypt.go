@@ -18,8 +18,14 @@ func (s *Storage) Reencrypt(ctx context.Context) error {
 	if s.Cipher == nil {
 		return fmt.Errorf("%w: Reencrypt needs a Cipher", kv.ErrInvalidConfig)
 	}
+	// A wrapper of the store could make Revision stale. The Txn names a key, because Authorize may
+	// allow only calls below a prefix.
+	now, err := s.store.Txn(ctx, kv.Txn{If: []kv.Compare{kv.Absent(files)}})
+	if err != nil {
+		return failed("reencrypt", files, err)
+	}
 	var keys []string
-	for item, err := range s.store.Scan(ctx, kv.Prefix(files), kv.KeysOnly()) {
+	for item, err := range s.store.Scan(ctx, kv.Prefix(files), kv.KeysOnly(), kv.AtLeast(now.Revision)) {
 		if err != nil {
 			return failed("reencrypt", files, err)
 		}
@@ -39,13 +45,11 @@ const reencryptAttempts = 3
 
 func (s *Storage) reencrypt(ctx context.Context, key string) error {
 	for range reencryptAttempts {
-		item, err := s.store.Get(ctx, key)
-		if errors.Is(err, kv.ErrNotFound) {
-			return nil
-		}
-		if err != nil {
+		res, err := s.store.Txn(ctx, kv.Txn{Then: []kv.Op{kv.GetOp(kv.Key(key))}}) // a Get could be stale
+		if err != nil || len(res.Results[0].Items) == 0 {
 			return err
 		}
+		item := res.Results[0].Items[0]
 		value, err := s.Cipher.Decrypt(item.Value)
 		if err != nil {
 			return err

@@ -91,14 +91,17 @@ func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 // lastStart returns the revision of a job's key, or 0 if it is absent. It returns ErrTooSoon unless
 // the key was written at least the interval before the tick.
 func (l *Locker) lastStart(ctx context.Context, key string, tick time.Time) (kv.Revision, error) {
-	item, err := l.store.Get(ctx, key)
-	if err == nil {
-		var lease kv.LeaseInfo
-		if lease, err = l.store.TimeToLive(ctx, item.Lease); err == nil && lease.TTL-lease.Remaining-time.Since(tick) < l.interval {
-			err = ErrTooSoon
-		}
+	// A wrapper of the store could make a Get stale.
+	res, err := l.store.Txn(ctx, kv.Txn{Then: []kv.Op{kv.GetOp(kv.Key(key))}})
+	if err != nil || len(res.Results[0].Items) == 0 {
+		return 0, err
 	}
-	if errors.Is(err, kv.ErrNotFound) || errors.Is(err, kv.ErrLeaseNotFound) {
+	item := res.Results[0].Items[0]
+	lease, err := l.store.TimeToLive(ctx, item.Lease)
+	if err == nil && lease.TTL-lease.Remaining-time.Since(tick) < l.interval {
+		err = ErrTooSoon
+	}
+	if errors.Is(err, kv.ErrLeaseNotFound) {
 		err = nil
 	}
 	return item.ModRevision, err

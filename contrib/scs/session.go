@@ -83,17 +83,32 @@ func (s *Store) decode(item kv.Item) (x session, err error) {
 	return x, nil
 }
 
+// current returns the revision that a read must wait for to be up to date, even if a wrapper of the
+// store adds Local or MaxStaleness. It returns 0 if the store allows no Txn, as a read-only wrapper
+// might. The caller then has to trust the store's reads.
+func (s *Store) current(ctx context.Context) (kv.Revision, error) {
+	res, err := s.keys.Txn(ctx, kv.Txn{})
+	if errors.Is(err, kv.ErrNoLeader) || errors.Is(err, kv.ErrOverloaded) || errors.Is(err, context.DeadlineExceeded) {
+		return 0, err
+	}
+	return res.Revision, nil
+}
+
 // find returns the zero session if the token has none.
-func (s *Store) find(ctx context.Context, token string) (session, error) {
+func (s *Store) find(ctx context.Context, token string, opts ...kv.ReadOption) (session, error) {
 	key, other := s.places(token)
-	item, err := s.keys.Get(ctx, key)
+	var forGet []kv.GetOption
+	for _, o := range opts {
+		forGet = append(forGet, o)
+	}
+	item, err := s.keys.Get(ctx, key, forGet...)
 	if errors.Is(err, kv.ErrNotFound) {
 		err = s.keys.View(ctx, func(tx *kv.ReadTx) (err error) { // at one revision, because the session may move
 			if item, err = tx.Get(key); errors.Is(err, kv.ErrNotFound) {
 				item, err = tx.Get(other)
 			}
 			return err
-		})
+		}, opts...)
 	}
 	if errors.Is(err, kv.ErrNotFound) {
 		return session{}, nil

@@ -99,7 +99,11 @@ func (s *Store) DeleteCtx(ctx context.Context, token string) error {
 	if !valid(token) || (s.Cipher != nil && strings.HasPrefix(token, hashPrefix)) { // a hash from a backup is no token
 		return nil
 	}
-	old, err := s.find(ctx, token)
+	now, err := s.current(ctx)
+	if err != nil {
+		return err
+	}
+	old, err := s.find(ctx, token, kv.AtLeast(now))
 	if (err != nil && !errors.Is(err, encrypt.ErrChanged)) || old.loggedOut {
 		return err
 	}
@@ -113,8 +117,12 @@ func (s *Store) DeleteCtx(ctx context.Context, token string) error {
 
 // AllCtx returns the data of all sessions that have not ended, by token.
 func (s *Store) AllCtx(ctx context.Context) (map[string][]byte, error) {
+	now, err := s.current(ctx)
+	if err != nil {
+		return nil, err
+	}
 	all := map[string][]byte{}
-	for item, err := range s.keys.Scan(ctx, kv.All()) {
+	for item, err := range s.keys.Scan(ctx, kv.All(), kv.AtLeast(now)) {
 		if err != nil {
 			return nil, err
 		}

@@ -148,7 +148,7 @@ var importRules = []importRule{
 	},
 	{
 		why:   "test helpers would add package testing, and its flags, to the application",
-		but:   []string{"internal/testkit/appserver", "replkvtest", "store/raftlog/logtest", "internal/testkit/kvtest", "internal/testkit/testcert", "internal/testkit/cluster", "internal/testkit/membucket", "internal/testkit/interrupt"},
+		but:   []string{"internal/testkit/appserver", "replkvtest", "store/raftlog/logtest", "internal/testkit/kvtest", "internal/testkit/testcert", "internal/testkit/cluster", "internal/testkit/membucket", "internal/testkit/interrupt", "internal/testkit/stale"},
 		never: []string{"testing", "./replkvtest"},
 	},
 	{
