@@ -48,6 +48,8 @@ type addressBook interface {
 	Resolve(id string) (addr string, ok bool)
 	CheckPeer(transport.Identity) error
 	addrOf(kv.Member) string
+	awaitsData() bool
+	askForMembers(ctx context.Context, addrs []string) [][]kv.Member
 	hello(ctx context.Context, addrs []string) []greeting
 }
 
@@ -216,8 +218,15 @@ func (e *environment) check(ctx context.Context, m kv.Member, how autopilot.Arri
 	if slices.ContainsFunc(own, func(l lookup) bool { return slices.Contains(l.addrs, m.Addr) }) {
 		return nil
 	}
+	members := e.cluster.Members()
+	if how != autopilot.AsksToJoin && e.cluster.awaitsData() {
+		var accepted bool
+		if members, accepted = e.consult(ctx, m, how, own); accepted {
+			return nil
+		}
+	}
 	said, err := names(ctx)
-	newcomer, members := autopilot.Newcomer{Member: m, Arrival: how, NamesUnknown: said == nil, Names: said.GetNames(), SelfResolved: said.GetListed()}, e.cluster.Members()
+	newcomer := autopilot.Newcomer{Member: m, Arrival: how, NamesUnknown: said == nil, Names: said.GetNames(), SelfResolved: said.GetListed()}
 	if err == nil && newcomer.SkipsNameCheck(members) {
 		return nil
 	}
@@ -236,6 +245,27 @@ func (e *environment) check(ctx context.Context, m kv.Member, how autopilot.Arri
 		refusal += ": " + err.Error()
 	}
 	return errors.New(refusal)
+}
+
+// consult is the part of check for a member without data, which has to ask others who the members
+// are. Unless it accepts m, it returns the members against which to check m's names.
+func (e *environment) consult(ctx context.Context, m kv.Member, how autopilot.ArrivalKind, own []lookup) (members []kv.Member, accepted bool) {
+	var addrs []string
+	for _, l := range own {
+		addrs = append(addrs, l.addrs...)
+	}
+	for _, members = range e.cluster.askForMembers(ctx, addrs) {
+		if listed, _ := (kv.Membership{Members: members}).Find(m.ID); listed.Addr == m.Addr {
+			return nil, true
+		}
+	}
+	if len(members) > 0 {
+		return members, false
+	}
+	// A Join that lacks this member may name just one other, which may be gone. Only an address
+	// that is known for m's ID then speaks against m.
+	self := kv.Member{ID: e.id, Addr: e.cluster.Addr()}
+	return []kv.Member{self}, how == autopilot.AddedByLeader && !e.findAddr && !slices.Contains(addrs, self.Addr)
 }
 
 // identify finds out who runs under each name. A replica may have another address there than the

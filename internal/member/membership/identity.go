@@ -63,11 +63,16 @@ func (g *Group) CheckPeer(id transport.Identity) error {
 	return nil
 }
 
-// arrival reports whether the state lacks a peer's present start. A member without a configuration
-// cannot tell.
+// arrival reports whether the state lacks a peer's present start.
 func (g *Group) arrival(id string, c store.Claim) (_ autopilot.ArrivalKind, isNew bool) {
-	if len(c.Starts) == 0 || g.cfg.Dir.State.State().ConfigIndex == 0 || g.cfg.Node.Raft() == nil {
+	if len(c.Starts) == 0 || g.cfg.Node.Raft() == nil {
 		return 0, false
+	}
+	if g.awaitsData() {
+		if _, known := g.Resolve(id); known {
+			return autopilot.HasMoved, true
+		}
+		return autopilot.AddedByLeader, g.Joined()
 	}
 	row, known := g.cfg.Dir.State.Member(id)
 	if !known || row.Incarnation != c.Incarnation {
@@ -75,6 +80,9 @@ func (g *Group) arrival(id string, c store.Claim) (_ autopilot.ArrivalKind, isNe
 	}
 	return autopilot.HasMoved, row.Start != c.Starts[len(c.Starts)-1]
 }
+
+// awaitsData reports whether the state lacks even the list of members.
+func (g *Group) awaitsData() bool { return g.cfg.Dir.State.State().ConfigIndex == 0 }
 
 // related reports whether a peer belongs to this member's cluster, and not to another lineage.
 func (g *Group) related(id transport.Identity) bool {

@@ -124,12 +124,12 @@ func (s *discovery) adopt(from transport.Identity, resp *peerpb.JoinResponse) er
 
 func (s *discovery) joined(from transport.Identity, resp *peerpb.JoinResponse) {
 	g := s.g
-	g.introduce()
 	for _, m := range resp.GetMembers() {
 		if m.GetId() != g.cfg.ID {
 			g.peers.FoundAt(m.GetId(), m.GetAddr())
 		}
 	}
+	g.introduce() // lets the members in, so their addresses must be known
 	g.cfg.Logger.Info("joined the cluster", "through", from.From, "members", len(resp.GetMembers()))
 }
 

@@ -88,6 +88,19 @@ func (g *Group) hello(ctx context.Context, addrs []string) []greeting {
 	})
 }
 
+// askForMembers returns the lists of members that this cluster's replicas report. It asks at addrs,
+// and at the addresses that this member has accepted.
+func (g *Group) askForMembers(ctx context.Context, addrs []string) (lists [][]kv.Member) {
+	addrs = slices.Concat(addrs, g.peers.Addrs())
+	slices.Sort(addrs)
+	for _, x := range g.hello(ctx, slices.Compact(addrs)) {
+		if x.err == nil && g.related(x.id) && len(x.resp.GetMembers()) > 0 {
+			lists = append(lists, membersOf(x.resp.GetMembers()))
+		}
+	}
+	return lists
+}
+
 func (s *discovery) greet(addrs []string) {
 	g, began := s.g, time.Now()
 	for i, x := range g.hello(g.cfg.Ctx, addrs) {

@@ -230,6 +230,18 @@ func (n *Table) Resolve(id string) (addr string, ok bool) {
 	return "", false
 }
 
+// Addrs returns the addresses that members have reported for themselves.
+func (n *Table) Addrs() (addrs []string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, x := range n.by {
+		if x.OwnAddr != "" {
+			addrs = append(addrs, x.OwnAddr)
+		}
+	}
+	return addrs
+}
+
 // NotReached describes the members whose last request failed. cause is kv.ErrWrongCluster if one of
 // them belongs to another cluster, and nil otherwise.
 func (n *Table) NotReached() (text string, cause error) {

@@ -1,0 +1,139 @@
+package cluster_test
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/testkit/cluster"
+	"github.com/replkv/replkv/internal/testkit/sweep"
+	"github.com/replkv/replkv/store/disk"
+)
+
+// joinWithoutData adds m3, which production cannot dial until the test calls connect. If join is
+// not empty, m3 has an Addr, and a name of its own that resolves to these addresses.
+func joinWithoutData(c *Cluster, s *nameServer, join ...string) (connect func()) {
+	var connected atomic.Bool
+	c.config = func(i int, cfg *replkv.Config) {
+		cfg.ReplaceAfter = time.Hour
+		if i == 3 && len(join) > 0 {
+			cfg.Addr, cfg.Join = "m3:1", []string{"other:1"}
+		}
+		dial := cfg.Dial
+		cfg.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+			if i < 3 && addr == "m3:1" && !connected.Load() {
+				return nil, errors.New("no route to host")
+			}
+			return dial(ctx, addr)
+		}
+	}
+	for i := range 3 {
+		c.Stop(i)
+		c.Restart(i)
+		c.writes(i, "restarted")
+	}
+	c.Lead(0)
+	s.set(production, "other:1", join...)
+	s.set(production, cluster.Name, "m0:1", "m1:1", "m2:1", "m3:1")
+	c.Restart(c.in.Add())
+	c.wait("m3 to join", func() bool { return c.seats(0) == "m0 m1 m2 (m3)" })
+	c.writes(0, "joined")
+	time.Sleep(time.Second) // for the answer to reach m3
+	return func() { connected.Store(true) }
+}
+
+func TestNewcomerWithoutDataRefusesACopy(t *testing.T) {
+	sweep.Heavy(t)
+	for name, x := range map[string]struct {
+		join                           []string
+		restarts, cutOff, noNameServer bool
+	}{
+		"running":                           {},
+		"restarted":                         {restarts: true},
+		"restarted and cut off":             {restarts: true, cutOff: true},
+		"without the name server":           {noNameServer: true},
+		"through one member, and cut off":   {join: []string{"m1:1"}, cutOff: true},
+		"through one member, and restarted": {join: []string{"m1:1"}, restarts: true},
+		"with an Addr, restarted, cut off":  {join: []string{"m1:1", "m3:1"}, restarts: true, cutOff: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inProduction(t, func(t *testing.T, c *Cluster, s *nameServer) {
+				c.in.MayDiffer = true
+				connect := joinWithoutData(c, s, x.join...)
+				s.set(staging, cluster.Name, "m4:1", "m5:1", "m6:1")
+				for i := range 3 {
+					m := c.in.At(c.in.Add())
+					m.ID, m.FS = c.in.At(i).ID, disk.Crash(c.in.At(i).FS, 0)
+					s.namespaces[4+i], m.Out = staging, true
+				}
+				c.Partition([]int{0, 1, 2, 3}, []int{4, 5, 6})
+				for i := range 3 {
+					c.Restart(4 + i)
+				}
+				c.writes(4, "copy")
+				s.change(func() { s.down = x.noNameServer })
+				if x.restarts {
+					c.Crash(3)
+				}
+				c.Heal()
+				if x.cutOff {
+					c.Partition([]int{0, 1, 2}, []int{3, 4, 5, 6})
+				}
+				if x.restarts {
+					c.Restart(3)
+				}
+				time.Sleep(2 * silence)
+				if rev := c.DB(3).Status().Revision; rev > 1 {
+					t.Fatalf("the newcomer has revision %d from the copy, want no data", rev)
+				}
+				c.kill(4, 5, 6)
+				c.Heal()
+				connect()
+				c.writes(0, "original")
+				c.wait("m3 to catch up", func() bool { return c.DB(3).Status().Revision > 1 })
+				c.finds(3, "original")
+			})
+		})
+	}
+}
+
+func TestNewcomerWithoutDataAcceptsItsCluster(t *testing.T) {
+	sweep.Heavy(t)
+	for name, change := range map[string]func(*Cluster, *nameServer){
+		"it restarts without the name server": func(c *Cluster, s *nameServer) {
+			s.change(func() { s.down = true })
+			c.Crash(3)
+			c.Restart(3)
+		},
+		"it restarts, and its contact is gone": func(c *Cluster, _ *nameServer) {
+			c.kill(1)
+			c.Crash(3)
+			c.Restart(3)
+		},
+		"the leader moves, and its contact is gone": func(c *Cluster, s *nameServer) {
+			c.Stop(0)
+			s.set(production, cluster.Name, "n0:1", "m1:1", "m2:1", "m3:1")
+			c.in.At(0).Addr = "n0:1"
+			c.Restart(0)
+			c.writes(0, "moved")
+			c.wait("m0 to lead", func() bool { return c.DB(0).TransferLeadership(context.Background(), "m0") == nil })
+			c.kill(1)
+		},
+	} {
+		for _, join := range [][]string{{"m1:1"}, {"m1:1", "m3:1"}} {
+			t.Run(name, func(t *testing.T) {
+				inProduction(t, func(t *testing.T, c *Cluster, s *nameServer) {
+					connect := joinWithoutData(c, s, join...)
+					change(c, s)
+					connect()
+					c.wait("m3 to catch up", func() bool { return c.DB(3).Status().Revision > 1 })
+					c.finds(3, "joined")
+				})
+			})
+		}
+	}
+}
