@@ -420,8 +420,8 @@ func (db *DB) needsRepair(err error) error {
 	return unserved{err}
 }
 
-// awaitRepair reports whether the state of a generation has been replaced before the call has ended. The call
-// of a remote client waits only briefly, because that client can ask another member.
+// awaitRepair reports whether the state of a generation has been replaced before the call has
+// ended. A remote client waits only briefly, because it can ask another member.
 func (db *DB) awaitRepair(ctx context.Context, g *generation) bool {
 	if !db.dir.HasPeers() {
 		return false

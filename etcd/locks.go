@@ -88,8 +88,8 @@ func (s electionServer) Observe(r *v3electionpb.LeaderRequest, stream v3election
 		if err := s.ElectionServer.Observe(r, observer{stream, ctx}); err != nil {
 			return nil, err
 		}
-		// etcd ends the stream without an error if a read is refused.
-		return nil, s.srv.may(ctx, replkv.AccessRead, "Range", replkv.Prefix(string(r.Name)+"/"))
+		// etcd ends the stream without an error if its watch ends, or a read is refused.
+		return nil, cmp.Or(s.srv.served.Err(), s.srv.may(ctx, replkv.AccessRead, "Range", replkv.Prefix(string(r.Name)+"/")))
 	}, r)
 	return err
 }
