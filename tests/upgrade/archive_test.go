@@ -5,17 +5,21 @@ package upgrade
 import (
 	"os/exec"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 
-// TestDowntimeWithAnArchiveOfV060 passes one archive between single stores without a disk, from
-// v0.6.0 to this release and back.
-func TestDowntimeWithAnArchiveOfV060(t *testing.T) {
+func TestDowntimeWithAnArchiveOfV060(t *testing.T) { countDowntime(t, v060) }
+func TestDowntimeWithAnArchiveOfV070(t *testing.T) { countDowntime(t, v070) }
+
+// countDowntime passes one archive between single stores without a disk, from an earlier release
+// to this one and back.
+func countDowntime(t *testing.T, commit string) {
 	const ttl = 20 * time.Second
-	op := newOperator(t, v060)
+	op := newOperator(t, commit)
 	c, err := process.NewCluster(t.TempDir(), "a", "b", "c")
 	op.must(err)
 	c.EndWith(t)
@@ -38,5 +42,29 @@ func TestDowntimeWithAnArchiveOfV060(t *testing.T) {
 		op.refused("token", r, "get", "token")
 		op.until("valid", r, "get", "login")
 		m.stop()
+	}
+}
+
+// TestShortRunsBesideV070 lets the releases take turns at a job without a disk. Each run must find
+// the writes of all runs before it, also once their timelines are old enough to be pruned.
+func TestShortRunsBesideV070(t *testing.T) {
+	const retention = time.Minute // the least that is allowed
+	op := newOperator(t, v070)
+	old := buildProgram(t, "shortrun", v070)
+	next := buildProgram(t, "shortrun", checkout)
+	turns := map[string][]string{ // by archive
+		t.TempDir(): slices.Repeat([]string{old, next}, 10),
+		t.TempDir(): slices.Repeat([]string{next, next, next, old, old}, 4),
+	}
+	for round, pause := range []time.Duration{0, retention} {
+		time.Sleep(pause)
+		for archive, programs := range turns {
+			for i, program := range programs {
+				mustRun(t, t.TempDir(), program, archive, retention.String(), strconv.Itoa(round*len(programs)+i))
+			}
+			for _, r := range []release{op.old, op.next} {
+				mustRun(t, t.TempDir(), r.replkv, "archive", "verify", archive)
+			}
+		}
 	}
 }

@@ -23,6 +23,9 @@ const v050 = "36e8d115"
 // v060 is the commit of v0.6.0, which has format 5.
 const v060 = "44441d6e"
 
+// v070 is the commit of v0.7.0, which has format 5 too.
+const v070 = "4cd1613c"
+
 // release contains the paths of a release's programs.
 type release struct{ replkv, load string }
 

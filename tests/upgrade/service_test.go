@@ -23,6 +23,7 @@ func TestServiceLivesThroughUpgrade(t *testing.T) {
 	t.Parallel()
 	t.Run("v0.5.0", func(t *testing.T) { liveThroughUpgrade(t, v050, 4) })
 	t.Run("v0.6.0", func(t *testing.T) { liveThroughUpgrade(t, v060, 5) })
+	t.Run("v0.7.0", func(t *testing.T) { liveThroughUpgrade(t, v070, 5) })
 }
 
 // liveThroughUpgrade starts from a release with the given format. If that is the newest format, the

@@ -65,10 +65,11 @@ func TestBesideFormat2(t *testing.T) { raiseFormat(runBeside(t, format2)) }
 func TestBesideFormat3(t *testing.T) { raiseFormat(runBeside(t, format3)) }
 func TestBesideFormat4(t *testing.T) { raiseFormat(goBack(runBeside(t, format4))) }
 func TestBesideV050(t *testing.T)    { raiseFormat(goBack(runBeside(t, v050))) }
+func TestBesideV060(t *testing.T)    { keepFormat(runBeside(t, v060)) }
+func TestBesideV070(t *testing.T)    { keepFormat(runBeside(t, v070)) }
 
-// TestBesideV060 has no format to raise, so a member can go back at any time.
-func TestBesideV060(t *testing.T) {
-	op := runBeside(t, v060)
+// keepFormat is for a release with the newest format, to which a member can go back at any time.
+func keepFormat(op *operator) {
 	c := op.members[2]
 	op.restart(c, op.next)
 	op.token.check()
