@@ -16,10 +16,10 @@ import (
 	"github.com/replkv/replkv/internal/testkit/cluster"
 )
 
-// TestShutdownWithBesideV060 stops a leader whose server carries its peers, which run v0.6.0. One
+// TestShutdownWithBesideV070 stops a leader whose server carries its peers, which run v0.7.0. One
 // of its handlers keeps using the store.
-func TestShutdownWithBesideV060(t *testing.T) {
-	op := newOperator(t, v060)
+func TestShutdownWithBesideV070(t *testing.T) {
+	op := newOperator(t, v070)
 	op.startMembers()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
