@@ -103,12 +103,14 @@ func TestHourlyJobCatchesUpOnMarkers(t *testing.T) {
 
 func TestOverlappingRollout(t *testing.T) {
 	for name, c := range map[string]struct {
-		lateWrite, byHand, markerFails, forks bool
+		lateWrite, byHand, forks, stopFails bool
+		markerFailsFor                      time.Duration
 	}{
-		"no write":                          {},
-		"a late write":                      {lateWrite: true, forks: true},
-		"a late write, and a failed marker": {lateWrite: true, markerFails: true, forks: true},
-		"a restore by hand":                 {byHand: true, forks: true},
+		"no write":          {},
+		"a late write":      {lateWrite: true, forks: true},
+		"a late marker":     {lateWrite: true, markerFailsFor: 3 * time.Second, forks: true},
+		"no marker":         {lateWrite: true, markerFailsFor: time.Hour, stopFails: true},
+		"a restore by hand": {byHand: true, forks: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -131,14 +133,20 @@ func TestOverlappingRollout(t *testing.T) {
 				if c.lateWrite {
 					setFor(t, old, "late", time.Hour)
 				}
+				began := time.Now()
 				b.SetFaults(func(_, name string) membucket.Fault {
-					if c.markerFails && strings.HasSuffix(name, ".rivals") {
-						c.markerFails = false
+					if time.Since(began) < c.markerFailsFor && strings.HasSuffix(name, ".rivals") {
 						return membucket.Fail
 					}
 					return membucket.None
 				})
 				stopped := old.Shutdown(t.Context())
+				if c.stopFails {
+					if stopped == nil {
+						t.Error("Shutdown has returned nil, although a restore overlooks its last write")
+					}
+					return
+				}
 				setFor(t, next, "new", time.Hour)
 				if err := errors.Join(stopped, next.Shutdown(t.Context())); err != nil {
 					t.Fatal(err)

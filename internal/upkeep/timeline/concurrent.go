@@ -3,6 +3,8 @@ package timeline
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -161,34 +163,32 @@ func (u *Uploader) markConcurrentWriters(ctx context.Context, meta catalog.Metad
 	return meta, err
 }
 
+// errUnmarkedRival means that a restore may take another cluster for this one's successor.
+var errUnmarkedRival = errors.New("another cluster was restored from this one, and the archive has no marker for that, so a restore may overlook this member's last writes")
+
 // markRestoredClusters is a stopping leader's last check for concurrent writers. It finds a cluster
 // that was restored from this one's timeline a moment ago.
-func (u *Uploader) markRestoredClusters(ctx context.Context) {
+func (u *Uploader) markRestoredClusters(ctx context.Context) error {
 	s := u.Status()
 	if !s.Uploading || s.Timeline == "" {
-		return
+		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, finalListingTimeout)
-	defer cancel()
-	for {
-		meta, err := u.readMetadata(ctx)
-		if err == nil {
-			rivals := slices.DeleteFunc(meta.Descendants(s.Timeline), func(name string) bool {
-				return u.isNextProcess(s.Timeline, meta.OriginOf(name))
-			})
-			_, err = u.markConcurrentWriters(ctx, meta, s.Timeline, rivals)
-		}
-		// Retry unless the bucket is down, because a restore can overlook this member's last writes
-		// without the marker.
-		if u.report(ctx, concurrentWriterTask, err) || u.failed(uploadTask) || wait.Pause(ctx, nil, maxRetryPause) != nil {
-			return
-		}
+	meta, err := u.readMetadata(ctx)
+	if err != nil {
+		return err
 	}
+	rivals := slices.DeleteFunc(meta.Descendants(s.Timeline), func(name string) bool {
+		return u.isNextProcess(s.Timeline, meta.OriginOf(name))
+	})
+	if _, err := u.markConcurrentWriters(ctx, meta, s.Timeline, rivals); err != nil {
+		return fmt.Errorf("%w: %w", errUnmarkedRival, err)
+	}
+	return nil
 }
 
 // isNextProcess reports whether a cluster with the origin o takes over from this stopping member,
-// as in a rollout: it has restored itself from the timeline own, and lacks none of its writes. Only
-// a member that refuses further writes can know that.
+// as in a rollout: it has restored itself from the timeline own, with its last revision. Only a
+// member that refuses further writes knows that revision. Granting or renewing a lease raises none.
 func (u *Uploader) isNextProcess(own string, o catalog.Origin) bool {
 	return u.cfg.Archive.RestoreEmpty && u.cfg.Node.Sealed() &&
 		o.AutoRestored && o.Timeline == own && o.Revision >= u.cfg.State.State().Revision

@@ -39,9 +39,11 @@ type Farewell struct {
 	u                  *Uploader
 	began              time.Time
 	reserve            time.Duration
-	verifyCountAtStart int  // Uploader.verifyCount when the shutdown began
-	relisted           bool // a fresh listing has been attempted; protected by Uploader.mu
-	alreadyStopped     bool // the member had stopped before Shutdown was called
+	verifyCountAtStart int         // Uploader.verifyCount when the shutdown began
+	relisted           bool        // a fresh listing has been attempted; protected by Uploader.mu
+	alreadyStopped     bool        // the member had stopped before Shutdown was called
+	rivalsChecked      atomic.Bool // checkRivals need not try again
+	unmarkedRival      error       // nil, or matches errUnmarkedRival; protected by Uploader.mu
 	// handedOver is true if another leader has this member's writes, and will archive them.
 	handedOver atomic.Bool
 }
@@ -77,14 +79,38 @@ func (f *Farewell) flush(ctx context.Context, givesUp func() bool) chunkBoundary
 	u.update(func(*archive.Status) { f.verifyCountAtStart = u.verifyCount })
 	u.stopping.Store(true)
 	u.await(ctx, func() bool { return givesUp() || f.isArchived(own) })
-	if f.isArchived(own) { // before the cleanup, which may use up the time
-		u.markRestoredClusters(ctx)
-	}
+	f.checkRivals(ctx, own) // before the cleanup, which may use up the time
 	tidy, cancel := context.WithTimeout(ctx, cleanupTimeout)
 	defer cancel()
 	for u.cleaningUp.Load() && !givesUp() && wait.Pause(tidy, nil, 10*time.Millisecond) == nil {
 	}
 	return own
+}
+
+// checkRivals marks the clusters that were restored from this one, once the archive has all writes
+// up to own. It retries until ctx is done, unless the bucket is down.
+func (f *Farewell) checkRivals(ctx context.Context, own chunkBoundary) {
+	if f.rivalsChecked.Load() || !f.isArchived(own) {
+		return
+	}
+	u := f.u
+	var down bool
+	u.update(func(*archive.Status) { down = u.verifyCount == f.verifyCountAtStart })
+	if down {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, finalListingTimeout)
+		defer cancel()
+	}
+	for {
+		err := u.markRestoredClusters(ctx)
+		if err == nil || errors.Is(err, errUnmarkedRival) {
+			u.update(func(*archive.Status) { f.unmarkedRival = err })
+		}
+		f.rivalsChecked.Store(u.report(ctx, concurrentWriterTask, err) || down)
+		if f.rivalsChecked.Load() || wait.Pause(ctx, nil, maxRetryPause) != nil {
+			return
+		}
+	}
 }
 
 // awaitOwnElection lets a sole voter that has just started become the leader. Only then has it
@@ -128,6 +154,7 @@ func (f *Farewell) Finish(ctx context.Context, succeeded func(context.Context) b
 	defer wg.Wait()
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout(ctx, closeReserve, max(defaultFlushTimeout-time.Since(f.began), min(f.reserve, defaultFlushTimeout))))
 	defer cancel()
+	f.checkRivals(ctx, f.u.boundaries.newest())
 	if f.Err() == nil {
 		relieves(ctx) // still ask, because the member may apply more of the leader's entries until it is closed
 		return
@@ -140,6 +167,7 @@ func (f *Farewell) Finish(ctx context.Context, succeeded func(context.Context) b
 	if wait.Pause(ctx, nil, min(f.u.uploadInterval/8, closeReserve)) == nil { // a leader that takes over has usually answered within this pause
 		f.u.flushesAlone.Store(true)
 		f.u.await(ctx, func() bool { return f.Err() == nil || f.u.Report().Superseded != nil })
+		f.checkRivals(ctx, f.u.boundaries.newest())
 	}
 }
 
@@ -182,5 +210,5 @@ func (f *Farewell) lacks(own chunkBoundary) error {
 	case max(own.state.Index, f.u.verifiedIndex) < last.Index && own.state.CommandTerm <= last.Term:
 		return fmt.Errorf("the archive lacks the end of this member's log, which may have writes from before its start: %v", cmp.Or(why, kv.ErrNoLeader))
 	}
-	return nil
+	return f.unmarkedRival
 }
