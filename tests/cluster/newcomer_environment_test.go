@@ -114,6 +114,21 @@ func TestNewcomerWithoutDataAcceptsItsCluster(t *testing.T) {
 			c.Crash(3)
 			c.Restart(3)
 		},
+		"it lists itself beside a contact that is gone": func(c *Cluster, s *nameServer) {
+			usual := c.config
+			c.config = func(i int, cfg *replkv.Config) {
+				usual(i, cfg)
+				if i == 3 {
+					cfg.Join = []string{"contact:1", "self:1"}
+				}
+			}
+			s.set(production, "contact:1", "m1:1")
+			s.set(production, "self:1", "m3:1")
+			s.set(production, cluster.Name, "m0:1", "m1:1", "m2:1")
+			c.kill(1)
+			c.Crash(3)
+			c.Restart(3)
+		},
 		"the leader moves, and its contact is gone": func(c *Cluster, s *nameServer) {
 			c.Stop(0)
 			s.set(production, cluster.Name, "n0:1", "m1:1", "m2:1", "m3:1")

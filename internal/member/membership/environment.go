@@ -262,10 +262,11 @@ func (e *environment) consult(ctx context.Context, m kv.Member, how autopilot.Ar
 	if len(members) > 0 {
 		return members, false
 	}
-	// A Join that lacks this member may name just one other, which may be gone. Only an address
-	// that is known for m's ID then speaks against m.
+	// Without a name that this member shares with others, Join may list only members that are gone.
+	// Only an address that is known for m's ID then speaks against m.
 	self := kv.Member{ID: e.id, Addr: e.cluster.Addr()}
-	return []kv.Member{self}, how == autopilot.AddedByLeader && !e.findAddr && !slices.Contains(addrs, self.Addr)
+	shared := slices.ContainsFunc(own, func(l lookup) bool { return len(l.addrs) > 1 && slices.Contains(l.addrs, self.Addr) })
+	return []kv.Member{self}, how == autopilot.AddedByLeader && !e.findAddr && !shared
 }
 
 // identify finds out who runs under each name. A replica may have another address there than the
