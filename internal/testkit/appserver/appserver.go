@@ -45,7 +45,7 @@ func (a *App) Server(host string, db *replkv.DB, handle func(context.Context) er
 	g := guard{db}
 	srv := grpc.NewServer(append(replkv.ServerOptions(), grpc.Creds(credentials.NewTLS(a.TLS(host))),
 		grpc.UnaryInterceptor(g.unary), grpc.StreamInterceptor(g.stream),
-		grpc.StatsHandler(tracer{}), grpc.ForceServerCodec(firstAPI{}))...)
+		grpc.StatsHandler(tracer{a.t}), grpc.ForceServerCodec(firstAPI{}))...)
 	a.t.Cleanup(srv.Stop)
 	grpc_health_v1.RegisterHealthServer(srv, ownService{handle: handle})
 	a.must(db.RegisterClient(srv))

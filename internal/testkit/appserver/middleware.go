@@ -2,9 +2,9 @@ package appserver
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
+	"testing"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -52,17 +52,17 @@ func (g guard) stream(srv any, s grpc.ServerStream, info *grpc.StreamServerInfo,
 }
 
 // tracer sizes and copies each request.
-type tracer struct{}
+type tracer struct{ t testing.TB }
 
 func (tracer) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context   { return ctx }
 func (tracer) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context { return ctx }
 func (tracer) HandleConn(context.Context, stats.ConnStats)                       {}
 
-func (tracer) HandleRPC(_ context.Context, s stats.RPCStats) {
+func (tr tracer) HandleRPC(_ context.Context, s stats.RPCStats) {
 	if in, ok := s.(*stats.InPayload); ok {
 		m := in.Payload.(proto.Message)
 		if c := proto.Clone(m); proto.Size(m) != proto.Size(c) || !proto.Equal(m, c) || !proto.Equal(c, m) {
-			panic(fmt.Sprintf("the request %v differs from its copy %v", m, c))
+			tr.t.Errorf("the request %v differs from its copy %v", m, c)
 		}
 	}
 }
