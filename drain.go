@@ -1,6 +1,7 @@
 package replkv
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,6 +37,8 @@ const shutdownWithLimit = 25 * time.Second
 // a quorum by themselves. Without [ServerOptions] and [LimitListener], ShutdownWith cannot see when
 // the handlers of such a server have finished, and takes about 8 s.
 //
+// A second call waits for the first, and also returns its error.
+//
 // gRPC cannot stop the calls of [grpc.Server.ServeHTTP] gracefully, and cancels them.
 func (db *DB) ShutdownWith(ctx context.Context, srv *grpc.Server) error {
 	if srv == nil {
@@ -46,6 +49,35 @@ func (db *DB) ShutdownWith(ctx context.Context, srv *grpc.Server) error {
 		ctx, cancel = context.WithTimeout(ctx, shutdownWithLimit)
 		defer cancel()
 	}
+	first := &drainCall{done: make(chan struct{})}
+	if db.firstDrain.CompareAndSwap(nil, first) {
+		defer close(first.done)
+		first.err = db.shutdownWith(ctx, srv)
+		return first.err
+	}
+	err := db.firstDrain.Load().wait(ctx)
+	return cmp.Or(err, db.shutdownWith(ctx, srv)) // ctx may have ended first, or srv may be another server
+}
+
+// drainCall is the first call of ShutdownWith. A second one that ran beside it would end the append
+// stream that the handlers need, and cut off the wait for the archive.
+type drainCall struct {
+	done chan struct{}
+	err  error // set before done is closed
+}
+
+// wait returns the call's error, or nil if ctx is done first.
+func (c *drainCall) wait(ctx context.Context) error {
+	select {
+	case <-c.done:
+		return c.err
+	case <-ctx.Done():
+		return nil
+	}
+}
+
+// shutdownWith implements ShutdownWith. ctx must have a deadline.
+func (db *DB) shutdownWith(ctx context.Context, srv *grpc.Server) error {
 	db.group.Stop()
 	leave := db.group.Leave
 	_, shared := srv.GetServiceInfo()[peerpb.Peer_ServiceDesc.ServiceName]

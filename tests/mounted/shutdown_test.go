@@ -172,3 +172,33 @@ func TestStoppedStore(t *testing.T) {
 		must(t, s.stop(0, time.Second))
 	})
 }
+
+func TestSecondCallSparesHandlers(t *testing.T) {
+	sweep.Heavy(t)
+	onBothPorts(t, func(t *testing.T, s *site) {
+		result := s.begin(t.Context(), 0, useStore(3*time.Second))
+		first := make(chan error, 1)
+		go func() { first <- s.stop(0, 4*time.Second) }()
+		time.Sleep(time.Second)
+		second := s.stop(0, 3*time.Second)
+		must(t, errors.Join(<-first, second, <-result))
+	})
+}
+
+func TestSecondCallKeepsItsDeadline(t *testing.T) {
+	sweep.Heavy(t)
+	onBothPorts(t, func(t *testing.T, s *site) {
+		s.begin(t.Context(), 0, useStore(time.Hour))
+		var first sync.WaitGroup
+		defer first.Wait()
+		first.Go(func() { _ = s.stop(0, 3*time.Second) })
+		time.Sleep(time.Second)
+		deadline := time.Now().Add(1100 * time.Millisecond)
+		ctx, cancel := context.WithDeadline(t.Context(), deadline)
+		defer cancel()
+		if err := s.dbs[0].ShutdownWith(ctx, s.srvs[0]); !errors.Is(err, context.DeadlineExceeded) || time.Now().After(deadline) {
+			t.Errorf("ShutdownWith returned %v after its deadline: %v", time.Since(deadline), err)
+		}
+		time.Sleep(time.Second) // for the handler to end
+	})
+}
