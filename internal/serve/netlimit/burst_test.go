@@ -68,7 +68,7 @@ func sendBurst(t *testing.T, l *Listener, n int, seen func(int64)) func() error 
 			seen(l.unfinished.Load())
 		}
 		for range n {
-			server.request(mebibyte)
+			server.request(t.Context(), mebibyte)
 		}
 		return nil
 	}
@@ -135,7 +135,7 @@ func TestCanceledRequestsHoldNobodyUp(t *testing.T) {
 		go func() {
 			for range 100 {
 				if _, err := io.ReadFull(other, make([]byte, 4096)); err == nil {
-					other.request(request)
+					other.request(t.Context(), request)
 					calls.Add(1)
 					time.Sleep(relieveEvery)
 				}
@@ -143,7 +143,7 @@ func TestCanceledRequestsHoldNobodyUp(t *testing.T) {
 		}()
 		for time.Since(began) < longestPause+110*relieveEvery {
 			busy.received(4096)
-			busy.request(request)
+			busy.request(t.Context(), request)
 			time.Sleep(relieveEvery)
 		}
 		if n := calls.Load(); n != 100 {
@@ -322,7 +322,7 @@ func sendCrowd(t *testing.T, n int, perMiB time.Duration) int64 {
 				peaks[i] = max(peaks[i], l.unfinished.Load())
 			}
 			for range 8 {
-				server.request(mebibyte)
+				server.request(t.Context(), mebibyte)
 			}
 		})
 	}
@@ -393,7 +393,7 @@ func TestPausesDoNotShieldSilentConnections(t *testing.T) {
 		for range 10 {
 			time.Sleep(time.Second / 4)
 			for _, c := range active {
-				c.request(nil)
+				c.request(t.Context(), nil)
 			}
 			time.Sleep(time.Second)
 			for _, c := range active {

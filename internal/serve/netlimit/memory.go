@@ -30,7 +30,7 @@ const (
 // unary counts the messages of a unary call. c may be nil.
 func (c *conn) unary(ctx context.Context, req any, next grpc.UnaryHandler) (any, error) {
 	c.header(ctx)
-	c.request(req)
+	c.request(ctx, req)
 	resp, err := next(ctx, req)
 	if m, ok := resp.(proto.Message); ok && err == nil {
 		if err := c.send(ctx, m); err != nil {
@@ -57,7 +57,7 @@ type countedStream struct {
 func (s countedStream) RecvMsg(m any) error {
 	err := s.ServerStream.RecvMsg(m)
 	if err == nil {
-		s.conn.request(m)
+		s.conn.request(s.Context(), m)
 	}
 	return err
 }
@@ -67,6 +67,8 @@ func (s countedStream) SendMsg(m any) error {
 		if err := s.conn.send(s.Context(), m); err != nil {
 			return err
 		}
+	} else { // its size is unknown, but the client's acknowledgements must not count as requests
+		s.conn.owner.unfinished.Add(-s.conn.unfinished.take(progressBytes))
 	}
 	return s.ServerStream.SendMsg(m)
 }

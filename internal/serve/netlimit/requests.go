@@ -60,7 +60,7 @@ func (c *conn) header(ctx context.Context) {
 
 // request subtracts a request that has arrived in full. The size of its frames is unknown, so
 // request makes a generous estimate.
-func (c *conn) request(m any) {
+func (c *conn) request(ctx context.Context, m any) {
 	if c == nil {
 		return
 	}
@@ -71,6 +71,9 @@ func (c *conn) request(m any) {
 	n := int64(math.MaxInt64) // the size of other message types is unknown, so subtract everything
 	if m, ok := m.(proto.Message); ok {
 		size := int64(proto.Size(m))
+		if c.unfinished.size() > size+1<<10 { // otherwise, a larger size would change nothing
+			size = max(size, jsonBytes(ctx, m))
+		}
 		n = size + size/64 + 1<<10
 	}
 	c.owner.unfinished.Add(-c.unfinished.take(n))

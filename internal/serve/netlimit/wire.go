@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -17,6 +18,7 @@ import (
 
 // wireStream has the undocumented methods of gRPC's grpc.ServerTransportStream.
 type wireStream interface {
+	ContentSubtype() string
 	HeaderWireLength() int // of the first frame
 	SendCompress() string
 }
@@ -56,6 +58,20 @@ func headerBytes(ctx context.Context) (n int64) {
 		}
 	}
 	return n * 4 / 3 // binary values travel in base64
+}
+
+// jsonBytes estimates the size of a request that has arrived as JSON, and returns 0 for any other.
+// It does not ask the application's codec, which may be unable to encode a request.
+func jsonBytes(ctx context.Context, m proto.Message) int64 {
+	const name = "json"
+	if encoding.GetCodec(name) == nil && encoding.GetCodecV2(name) == nil { // gRPC then decodes protobuf
+		return 0
+	}
+	if s := wireOf(ctx); s == nil || s.ContentSubtype() != name {
+		return 0
+	}
+	text, _ := protojson.MarshalOptions{UseProtoNames: true}.Marshal(m) // empty after an error
+	return int64(len(text))
 }
 
 // These are the longest times that gRPC needs for each byte of a response.

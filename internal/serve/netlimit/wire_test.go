@@ -3,12 +3,15 @@ package netlimit
 import (
 	"context"
 	"crypto/rand"
+	"encoding/json"
+	"io"
 	"strings"
 	"testing"
 	"testing/synctest"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/encoding/gzip"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -18,12 +21,7 @@ import (
 
 // serveAnswer starts a real server, which answers every call with the same text.
 func serveAnswer(t *testing.T, text string, opts ...grpc.ServerOption) (*Listener, *grpc.ClientConn) {
-	network := memnet.New()
-	raw, err := network.Listen("server:1")
-	if err != nil {
-		t.Fatal(err)
-	}
-	answer := grpc.UnknownServiceHandler(func(_ any, s grpc.ServerStream) error {
+	answer := func(_ any, s grpc.ServerStream) error {
 		if wireOf(s.Context()) == nil {
 			t.Error("gRPC's stream lacks the methods of wireStream")
 		}
@@ -31,7 +29,18 @@ func serveAnswer(t *testing.T, text string, opts ...grpc.ServerOption) (*Listene
 			return err
 		}
 		return s.SendMsg(wrapperspb.String(text))
-	})
+	}
+	return serveHandler(t, answer, opts...)
+}
+
+// serveHandler starts a real server, which passes every call to handle.
+func serveHandler(t *testing.T, handle grpc.StreamHandler, opts ...grpc.ServerOption) (*Listener, *grpc.ClientConn) {
+	network := memnet.New()
+	raw, err := network.Listen("server:1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	answer := grpc.UnknownServiceHandler(handle)
 	srv := grpc.NewServer(append(ServerOptions(func(string) bool { return false }), append(opts, answer)...)...)
 	t.Cleanup(srv.Stop)
 	l := New(raw, 0)
@@ -101,6 +110,54 @@ func TestUnreadCompressedResponseCounts(t *testing.T) {
 		synctest.Wait()
 		if n := l.unread.Load(); err != nil || n < 180_000 || n > 220_000 {
 			t.Errorf("%d bytes are counted, want about 250,000 less the window of 64 KiB: %v", n, err)
+		}
+	})
+}
+
+type jsonCodec struct{}
+
+func (jsonCodec) Name() string                    { return "json" }
+func (jsonCodec) Marshal(v any) ([]byte, error)   { return json.Marshal(v) }
+func (jsonCodec) Unmarshal(b []byte, v any) error { return json.Unmarshal(b, v) }
+
+func init() { encoding.RegisterCodec(jsonCodec{}) }
+
+func TestJSONRequestsLeaveNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, cc := serveAnswer(t, "")
+		request := wrapperspb.String(strings.Repeat("tea\n", 10_000))
+		for range 10 {
+			if err := cc.Invoke(t.Context(), "/shop/Order", request, new(wrapperspb.StringValue), grpc.CallContentSubtype("json")); err != nil {
+				t.Fatal(err)
+			}
+		}
+		synctest.Wait()
+		if n := l.unfinished.Load(); n > progressBytes {
+			t.Errorf("%d bytes of requests are still counted", n)
+		}
+	})
+}
+
+// A client acknowledges responses, whatever their type.
+func TestStreamWithoutProtobufLeavesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, cc := serveHandler(t, func(_ any, s grpc.ServerStream) error {
+			err := s.RecvMsg(new(string))
+			for i := 0; i < 200 && err == nil; i++ {
+				err = s.SendMsg(strings.Repeat("x", fullFrame))
+			}
+			return err
+		})
+		s, err := cc.NewStream(t.Context(), &grpc.StreamDesc{ServerStreams: true}, "/shop/Follow", grpc.CallContentSubtype("json"))
+		if err == nil {
+			err = s.SendMsg("")
+		}
+		for err == nil {
+			err = s.RecvMsg(new(string))
+		}
+		synctest.Wait()
+		if n := l.unfinished.Load(); err != io.EOF || n > progressBytes {
+			t.Errorf("%d bytes of requests are still counted: %v", n, err)
 		}
 	})
 }
