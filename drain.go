@@ -37,7 +37,8 @@ const shutdownWithLimit = 25 * time.Second
 // a quorum by themselves. Without [ServerOptions] and [LimitListener], ShutdownWith cannot see when
 // the handlers of such a server have finished, and takes about 8 s.
 //
-// A second call waits for the first, and also returns its error.
+// A second call waits for the first, and also returns its error. If its own ctx is done earlier, it
+// closes the store at once.
 //
 // gRPC cannot stop the calls of [grpc.Server.ServeHTTP] gracefully, and cancels them.
 func (db *DB) ShutdownWith(ctx context.Context, srv *grpc.Server) error {

@@ -104,12 +104,14 @@ func TestHourlyJobCatchesUpOnMarkers(t *testing.T) {
 func TestOverlappingRollout(t *testing.T) {
 	for name, c := range map[string]struct {
 		lateWrite, byHand, forks, stopFails bool
-		markerFailsFor                      time.Duration
+		failing                             string // the suffix of the objects whose requests fail
+		failsFor                            time.Duration
 	}{
 		"no write":          {},
 		"a late write":      {lateWrite: true, forks: true},
-		"a late marker":     {lateWrite: true, markerFailsFor: 3 * time.Second, forks: true},
-		"no marker":         {lateWrite: true, markerFailsFor: time.Hour, stopFails: true},
+		"a late marker":     {lateWrite: true, failing: ".rivals", failsFor: 3 * time.Second, forks: true},
+		"no marker":         {lateWrite: true, failing: ".rivals", failsFor: time.Hour, stopFails: true},
+		"no owner record":   {lateWrite: true, failing: ".json", failsFor: time.Hour, stopFails: true},
 		"a restore by hand": {byHand: true, forks: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -135,7 +137,7 @@ func TestOverlappingRollout(t *testing.T) {
 				}
 				began := time.Now()
 				b.SetFaults(func(_, name string) membucket.Fault {
-					if time.Since(began) < c.markerFailsFor && strings.HasSuffix(name, ".rivals") {
+					if time.Since(began) < c.failsFor && strings.HasSuffix(name, c.failing) {
 						return membucket.Fail
 					}
 					return membucket.None

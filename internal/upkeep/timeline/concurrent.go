@@ -3,8 +3,6 @@ package timeline
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -163,9 +161,6 @@ func (u *Uploader) markConcurrentWriters(ctx context.Context, meta catalog.Metad
 	return meta, err
 }
 
-// errUnmarkedRival means that a restore may take another cluster for this one's successor.
-var errUnmarkedRival = errors.New("another cluster was restored from this one, and the archive has no marker for that, so a restore may overlook this member's last writes")
-
 // markRestoredClusters is a stopping leader's last check for concurrent writers. It finds a cluster
 // that was restored from this one's timeline a moment ago.
 func (u *Uploader) markRestoredClusters(ctx context.Context) error {
@@ -180,16 +175,17 @@ func (u *Uploader) markRestoredClusters(ctx context.Context) error {
 	rivals := slices.DeleteFunc(meta.Descendants(s.Timeline), func(name string) bool {
 		return u.isNextProcess(s.Timeline, meta.OriginOf(name))
 	})
-	if _, err := u.markConcurrentWriters(ctx, meta, s.Timeline, rivals); err != nil {
-		return fmt.Errorf("%w: %w", errUnmarkedRival, err)
-	}
-	return nil
+	_, err = u.markConcurrentWriters(ctx, meta, s.Timeline, rivals)
+	return err
 }
+
+// stopsAlone reports whether this is a stopping sole voter with RestoreEmpty. It refuses further
+// writes, and its next process restores without waiting for it.
+func (u *Uploader) stopsAlone() bool { return u.cfg.Archive.RestoreEmpty && u.cfg.Node.Sealed() }
 
 // isNextProcess reports whether a cluster with the origin o takes over from this stopping member,
 // as in a rollout: it has restored itself from the timeline own, with its last revision. Only a
 // member that refuses further writes knows that revision. Granting or renewing a lease raises none.
 func (u *Uploader) isNextProcess(own string, o catalog.Origin) bool {
-	return u.cfg.Archive.RestoreEmpty && u.cfg.Node.Sealed() &&
-		o.AutoRestored && o.Timeline == own && o.Revision >= u.cfg.State.State().Revision
+	return u.stopsAlone() && o.AutoRestored && o.Timeline == own && o.Revision >= u.cfg.State.State().Revision
 }

@@ -43,7 +43,7 @@ type Farewell struct {
 	relisted           bool        // a fresh listing has been attempted; protected by Uploader.mu
 	alreadyStopped     bool        // the member had stopped before Shutdown was called
 	rivalsChecked      atomic.Bool // checkRivals need not try again
-	unmarkedRival      error       // nil, or matches errUnmarkedRival; protected by Uploader.mu
+	rivalsErr          error       // why checkRivals has failed; protected by Uploader.mu
 	// handedOver is true if another leader has this member's writes, and will archive them.
 	handedOver atomic.Bool
 }
@@ -64,7 +64,7 @@ func (u *Uploader) Stop(ctx context.Context, reserve time.Duration) *Farewell {
 func (u *Uploader) Complete(ctx context.Context) error {
 	f := &Farewell{u: u, began: time.Now()}
 	own := f.flush(ctx, func() bool { return false })
-	return f.lacks(own)
+	return cmp.Or(f.lacks(own), f.uncheckedRivals())
 }
 
 func (u *Uploader) follows() bool { return !u.cfg.Node.Leads(u.cfg.State.State().CommandTerm) }
@@ -88,29 +88,50 @@ func (f *Farewell) flush(ctx context.Context, givesUp func() bool) chunkBoundary
 }
 
 // checkRivals marks the clusters that were restored from this one, once the archive has all writes
-// up to own. It retries until ctx is done, unless the bucket is down.
+// up to own. A member that stops alone insists on that until ctx is done, unless the bucket has been
+// down since the stop began. Otherwise the check gets one short attempt.
 func (f *Farewell) checkRivals(ctx context.Context, own chunkBoundary) {
 	if f.rivalsChecked.Load() || !f.isArchived(own) {
 		return
 	}
 	u := f.u
-	var down bool
-	u.update(func(*archive.Status) { down = u.verifyCount == f.verifyCountAtStart })
-	if down {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, finalListingTimeout)
-		defer cancel()
-	}
+	insists := func() bool { return u.stopsAlone() && f.hasFreshListing() }
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	limit := time.AfterFunc(finalListingTimeout, func() {
+		if !insists() {
+			cancel()
+		}
+	})
+	defer limit.Stop()
 	for {
 		err := u.markRestoredClusters(ctx)
-		if err == nil || errors.Is(err, errUnmarkedRival) {
-			u.update(func(*archive.Status) { f.unmarkedRival = err })
+		if u.report(ctx, concurrentWriterTask, err) || !insists() {
+			f.rivalsChecked.Store(true)
+			err = nil
 		}
-		f.rivalsChecked.Store(u.report(ctx, concurrentWriterTask, err) || down)
-		if f.rivalsChecked.Load() || wait.Pause(ctx, nil, maxRetryPause) != nil {
+		u.update(func(*archive.Status) { f.rivalsErr = err })
+		if err == nil || wait.Pause(ctx, nil, maxRetryPause) != nil {
 			return
 		}
 	}
+}
+
+// hasFreshListing reports whether the writer has listed its objects since the stop began.
+func (f *Farewell) hasFreshListing() bool {
+	f.u.mu.Lock()
+	defer f.u.mu.Unlock()
+	return f.u.verifyCount > f.verifyCountAtStart
+}
+
+// uncheckedRivals returns an error if checkRivals has insisted in vain.
+func (f *Farewell) uncheckedRivals() error {
+	f.u.mu.Lock()
+	defer f.u.mu.Unlock()
+	if f.rivalsErr == nil {
+		return nil
+	}
+	return fmt.Errorf("the last check for other writers has failed, so a restore may overlook writes if another process has run beside this one: %v", f.rivalsErr)
 }
 
 // awaitOwnElection lets a sole voter that has just started become the leader. Only then has it
@@ -154,8 +175,11 @@ func (f *Farewell) Finish(ctx context.Context, succeeded func(context.Context) b
 	defer wg.Wait()
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout(ctx, closeReserve, max(defaultFlushTimeout-time.Since(f.began), min(f.reserve, defaultFlushTimeout))))
 	defer cancel()
-	f.checkRivals(ctx, f.u.boundaries.newest())
-	if f.Err() == nil {
+	archived := func() bool { return f.lacks(f.u.boundaries.newest()) == nil }
+	if f.u.stopsAlone() { // Stop may have run out of time
+		defer func() { f.checkRivals(ctx, f.u.boundaries.newest()) }()
+	}
+	if archived() {
 		relieves(ctx) // still ask, because the member may apply more of the leader's entries until it is closed
 		return
 	}
@@ -166,8 +190,7 @@ func (f *Farewell) Finish(ctx context.Context, succeeded func(context.Context) b
 	})
 	if wait.Pause(ctx, nil, min(f.u.uploadInterval/8, closeReserve)) == nil { // a leader that takes over has usually answered within this pause
 		f.u.flushesAlone.Store(true)
-		f.u.await(ctx, func() bool { return f.Err() == nil || f.u.Report().Superseded != nil })
-		f.checkRivals(ctx, f.u.boundaries.newest())
+		f.u.await(ctx, func() bool { return archived() || f.u.Report().Superseded != nil })
 	}
 }
 
@@ -191,7 +214,7 @@ func (f *Farewell) Err() error {
 	if f == nil || f.handedOver.Load() {
 		return nil
 	}
-	return f.lacks(f.u.boundaries.newest())
+	return cmp.Or(f.lacks(f.u.boundaries.newest()), f.uncheckedRivals())
 }
 
 // lacks returns an error if the archive may lack writes up to own.
@@ -210,5 +233,5 @@ func (f *Farewell) lacks(own chunkBoundary) error {
 	case max(own.state.Index, f.u.verifiedIndex) < last.Index && own.state.CommandTerm <= last.Term:
 		return fmt.Errorf("the archive lacks the end of this member's log, which may have writes from before its start: %v", cmp.Or(why, kv.ErrNoLeader))
 	}
-	return f.unmarkedRival
+	return nil
 }
