@@ -103,16 +103,17 @@ func TestHourlyJobCatchesUpOnMarkers(t *testing.T) {
 
 func TestOverlappingRollout(t *testing.T) {
 	for name, c := range map[string]struct {
-		lateWrite, byHand, forks, stopFails bool
-		failing                             string // the suffix of the objects whose requests fail
-		failsFor                            time.Duration
+		lateWrite, byHand, closes, forks, stopFails bool
+		failing                                     string // the suffix of the objects whose requests fail
+		failsFor                                    time.Duration
 	}{
-		"no write":          {},
-		"a late write":      {lateWrite: true, forks: true},
-		"a late marker":     {lateWrite: true, failing: ".rivals", failsFor: 3 * time.Second, forks: true},
-		"no marker":         {lateWrite: true, failing: ".rivals", failsFor: time.Hour, stopFails: true},
-		"no owner record":   {lateWrite: true, failing: ".json", failsFor: time.Hour, stopFails: true},
-		"a restore by hand": {byHand: true, forks: true},
+		"no write":           {},
+		"a late write":       {lateWrite: true, forks: true},
+		"a late marker":      {lateWrite: true, failing: ".rivals", failsFor: 3 * time.Second, forks: true},
+		"no marker":          {lateWrite: true, failing: ".rivals", failsFor: time.Hour, stopFails: true},
+		"no owner record":    {lateWrite: true, failing: ".json", failsFor: time.Hour, stopFails: true},
+		"no marker in Close": {lateWrite: true, closes: true, failing: ".rivals", failsFor: time.Hour, stopFails: true},
+		"a restore by hand":  {byHand: true, forks: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -142,6 +143,9 @@ func TestOverlappingRollout(t *testing.T) {
 					}
 					return membucket.None
 				})
+				if c.closes {
+					old.Close()
+				}
 				stopped := old.Shutdown(t.Context())
 				if c.stopFails {
 					if stopped == nil {

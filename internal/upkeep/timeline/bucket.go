@@ -34,6 +34,7 @@ type bucket struct {
 	// set for base backups, which are sent in larger parts than chunks.
 	extraDoublings   int32
 	timeoutDoublings atomic.Int32
+	listings         atomic.Int64 // how many have succeeded
 }
 
 // bucketCall is one request to a bucket, with a timer that cancels it if it stalls.
@@ -169,6 +170,9 @@ func (b *bucket) list(ctx context.Context, prefix, after string, fn func(archive
 		err = nil
 	case nil:
 		err = c.ctx.Err() // some buckets end a canceled listing without an error
+	}
+	if err == nil {
+		b.listings.Add(1)
 	}
 	return c.end("list", "/"+prefix, err)
 }

@@ -43,7 +43,7 @@ type Farewell struct {
 	relisted           bool        // a fresh listing has been attempted; protected by Uploader.mu
 	alreadyStopped     bool        // the member had stopped before Shutdown was called
 	rivalsChecked      atomic.Bool // checkRivals need not try again
-	rivalsErr          error       // why checkRivals has failed; protected by Uploader.mu
+	listingsAtStart    int64       // bucket.listings when the shutdown began
 	// handedOver is true if another leader has this member's writes, and will archive them.
 	handedOver atomic.Bool
 }
@@ -77,6 +77,7 @@ func (f *Farewell) flush(ctx context.Context, givesUp func() bool) chunkBoundary
 	own := u.boundaries.newest()
 	u.noteDivergence()
 	u.update(func(*archive.Status) { f.verifyCountAtStart = u.verifyCount })
+	f.listingsAtStart = u.bucket.listings.Load()
 	u.stopping.Store(true)
 	u.await(ctx, func() bool { return givesUp() || f.isArchived(own) })
 	f.checkRivals(ctx, own) // before the cleanup, which may use up the time
@@ -88,14 +89,14 @@ func (f *Farewell) flush(ctx context.Context, givesUp func() bool) chunkBoundary
 }
 
 // checkRivals marks the clusters that were restored from this one, once the archive has all writes
-// up to own. A member that stops alone insists on that until ctx is done, unless the bucket has been
-// down since the stop began. Otherwise the check gets one short attempt.
+// up to own. A member that stops alone retries. It insists until ctx is done, unless no listing has
+// succeeded since the stop began. Other members make one short attempt.
 func (f *Farewell) checkRivals(ctx context.Context, own chunkBoundary) {
 	if f.rivalsChecked.Load() || !f.isArchived(own) {
 		return
 	}
 	u := f.u
-	insists := func() bool { return u.stopsAlone() && f.hasFreshListing() }
+	insists := func() bool { return u.stopsAlone() && u.bucket.listings.Load() > f.listingsAtStart }
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	limit := time.AfterFunc(finalListingTimeout, func() {
@@ -104,34 +105,25 @@ func (f *Farewell) checkRivals(ctx context.Context, own chunkBoundary) {
 		}
 	})
 	defer limit.Stop()
-	for {
-		err := u.markRestoredClusters(ctx)
-		if u.report(ctx, concurrentWriterTask, err) || !insists() {
-			f.rivalsChecked.Store(true)
-			err = nil
-		}
-		u.update(func(*archive.Status) { f.rivalsErr = err })
-		if err == nil || wait.Pause(ctx, nil, maxRetryPause) != nil {
-			return
-		}
+	err := u.markRestoredClusters(ctx)
+	for !u.report(ctx, concurrentWriterTask, err) && u.stopsAlone() && wait.Pause(ctx, nil, maxRetryPause) == nil {
+		err = u.markRestoredClusters(ctx)
 	}
-}
-
-// hasFreshListing reports whether the writer has listed its objects since the stop began.
-func (f *Farewell) hasFreshListing() bool {
-	f.u.mu.Lock()
-	defer f.u.mu.Unlock()
-	return f.u.verifyCount > f.verifyCountAtStart
+	if !insists() {
+		err = nil
+	}
+	f.rivalsChecked.Store(err == nil)
+	u.update(func(*archive.Status) { u.rivalsErr = err })
 }
 
 // uncheckedRivals returns an error if checkRivals has insisted in vain.
 func (f *Farewell) uncheckedRivals() error {
 	f.u.mu.Lock()
 	defer f.u.mu.Unlock()
-	if f.rivalsErr == nil {
+	if f.u.rivalsErr == nil {
 		return nil
 	}
-	return fmt.Errorf("the last check for other writers has failed, so a restore may overlook writes if another process has run beside this one: %v", f.rivalsErr)
+	return fmt.Errorf("the last check for other writers has failed, so a restore may overlook writes if another process has run beside this one: %v", f.u.rivalsErr)
 }
 
 // awaitOwnElection lets a sole voter that has just started become the leader. Only then has it

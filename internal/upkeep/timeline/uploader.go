@@ -123,6 +123,7 @@ type Uploader struct {
 	verifyCount   int    // how often verified has been updated
 	errs          map[backgroundTask]error
 	lastFailure   error // the error of a chunk or base backup upload that has not succeeded since
+	rivalsErr     error // why Farewell.checkRivals has failed, in Close or in Shutdown
 	// baseListedAt is when the writer last continued from a base backup that had no chunks after
 	// it, so that a backlog followed.
 	baseListedAt time.Time
