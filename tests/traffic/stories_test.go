@@ -33,7 +33,7 @@ var untried = map[string]string{
 		"Revision Revoke Set Status Sync TimeToLive TryAcquire TryLock Txn Update View",
 	"runs until it is stopped":       "Every KeepAlive Observe Repeat Run Watch",
 	"works like Acquire and Release": "Campaign Close Do Lock NewSession Resign ResumeSession Unlock",
-	"changes the members":            "AcceptData AddNonvoter AddVoter Promote Remove Shutdown TransferLeadership Upgrade",
+	"changes the members":            "AcceptData AddNonvoter AddVoter Promote Remove Shutdown ShutdownWith TransferLeadership Upgrade",
 	"calls no running store": "Ended ListArchive NewReadTx NewTx Recover ReinstateTimelines Restore RestoreArchive RetireTimelines " +
 		"TraceWrites VerifyArchive WriteTrace",
 }

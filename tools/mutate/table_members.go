@@ -124,7 +124,7 @@ var ofMembers = []mutant{
 	{
 		name: "a voter stops without waiting for its successor",
 		file: "close.go",
-		old:  "db.group.Leave(ctx)",
+		old:  "leave(ctx)",
 		new:  "",
 		by:   trial{pkg: "tests/cluster", run: "^TestAllVotersLeaveAtOnce$", why: `no leader`},
 	},
