@@ -125,7 +125,7 @@ var ofMembers = []mutant{
 		name: "a voter stops without waiting for its successor",
 		file: "close.go",
 		old:  "leave(ctx)",
-		new:  "",
+		new:  "nil",
 		by:   trial{pkg: "tests/cluster", run: "^TestAllVotersLeaveAtOnce$", why: `no leader`},
 	},
 }
