@@ -41,5 +41,6 @@ func (e *ended) Unwrap() error { return e.err }
 
 func (e *ended) Is(target error) bool {
 	_, isResult := target.(*result)
+	isResult = isResult || target == ErrNoLeader || target == ErrOverloaded
 	return !isResult && target != context.Canceled && target != context.DeadlineExceeded && errors.Is(e.cause, target)
 }

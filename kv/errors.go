@@ -5,14 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+
+	"github.com/replkv/replkv/internal/base/retry"
 )
 
 // Sentinel errors. Test for them with errors.Is. Calls return them wrapped in *Error.
 var (
 	ErrNotFound   = newResult("key not found")
 	ErrClosed     = errors.New("store is closed") // not a result, because ctx may have ended for this reason
-	ErrNoLeader   = newResult("no leader")
-	ErrOverloaded = newResult("overloaded")
+	ErrNoLeader   = retry.ErrNoLeader
+	ErrOverloaded = retry.ErrOverloaded
 	// ErrPermissionDenied means that the application's Authorize function refused the call, or that a client's
 	// credential does not allow it. If the members refuse the credential's connections, the error also matches ErrNoLeader.
 	ErrPermissionDenied = newResult("permission denied")

@@ -1,5 +1,6 @@
 // Package remote marks the calls that the store's own services make for their clients. Such a
-// client can ask another member, which the application's own handlers cannot.
+// client can ask another member, which the application's own handlers cannot. The package
+// also has the error in which a client reports why the member has kept a call waiting.
 package remote
 
 import "context"
