@@ -7,12 +7,14 @@ import (
 	"errors"
 	"math"
 	"net"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/resolver/manual"
 
 	"github.com/replkv/replkv/internal/serve/service"
 	"github.com/replkv/replkv/internal/testkit/kvtest"
@@ -96,4 +98,29 @@ func TestLongestTimeout(t *testing.T) {
 			t.Errorf("%d streams in a minute", n)
 		}
 	})
+}
+
+func TestEndpointsAreReadLikeAFlag(t *testing.T) {
+	own := grpc.WithResolvers(manual.NewBuilderWithScheme("grpc"))
+	for text, want := range map[string][]string{
+		" b:7000\n":                {"b:7000"},
+		"A:7000, b:7000":           {"A:7000", "b:7000"},
+		`["a:7000", "[::1]:7000"]`: {"a:7000", "[::1]:7000"},
+		"http://a:7000/":           {"a:7000"},
+		" dns:///b:7000":           {"dns:///b:7000"},
+		"grpcs://a:7000":           nil, // stays, like the rest
+		"grpc://a:7000":            nil,
+		"unix:/run/A b,c:1":        nil,
+		"passthrough:///a:1,b:2":   nil,
+		"xds:///Store":             nil,
+		"store.example":            nil,
+	} {
+		if want == nil {
+			want = []string{text}
+		}
+		cfg, err := Config{Endpoints: []string{text}, Insecure: true, DialOptions: []grpc.DialOption{own}}.withDefaults()
+		if err != nil || !slices.Equal(cfg.Endpoints, want) {
+			t.Errorf("%q gives %q and %v, want %q", text, cfg.Endpoints, err, want)
+		}
+	}
 }

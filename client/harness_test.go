@@ -80,6 +80,7 @@ func (w *world) serve(t *testing.T, name string, b service.Backend, opts ...grpc
 // client returns a client for the named servers. cfg may contain further settings.
 func (w *world) client(t *testing.T, cfg Config, names ...string) *Client {
 	t.Helper()
+	plain := len(cfg.DialOptions) == 0
 	for _, n := range names {
 		cfg.Endpoints = append(cfg.Endpoints, "passthrough:///"+n)
 	}
@@ -88,6 +89,11 @@ func (w *world) client(t *testing.T, cfg Config, names ...string) *Client {
 	c, err := Dial(cfg)
 	if err != nil {
 		t.Fatal(err)
+	}
+	if plain { // the dialer only stands in for the network
+		c.reads.keys = nil
+		c.writes.keys = nil
+		c.loads.keys = nil
 	}
 	t.Cleanup(func() { c.Close() })
 	return c

@@ -140,6 +140,10 @@ func temporary(err error) bool {
 	if (errors.As(err, &refusal) && refusal.Permanent()) || errors.Is(err, kv.ErrClosed) {
 		return false
 	}
+	var trouble interface{ Passing() bool } // of a rate limiter, or of a client's token source
+	if errors.As(err, &trouble) && trouble.Passing() {
+		return true
+	}
 	return errors.Is(err, kv.ErrNoLeader) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, kv.ErrOverloaded) || errors.Is(err, kv.ErrOutcomeUnknown)
 }
 
