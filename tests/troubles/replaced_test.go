@@ -1,0 +1,71 @@
+package troubles
+
+import (
+	"errors"
+	"maps"
+	"strconv"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/replkvtest"
+)
+
+// numbered returns a store in which the key t/same has the same revision, whatever n is.
+func numbered(t *testing.T, n, furtherWrites, maxWatches int) (*replkv.DB, map[string]int) {
+	db := replkvtest.NewCluster(t, 1, replkvtest.WithConfig(func(_ int, cfg *replkv.Config) { cfg.MaxWatches = maxWatches })).DB(0)
+	values := map[string]int{}
+	for _, key := range []string{"same", strconv.Itoa(n)} {
+		check(t, second(kv.Table[int]{Store: db, Prefix: "t/"}.Set(t.Context(), key, n)))
+		values[key] = n
+	}
+	for range furtherWrites {
+		check(t, second(db.Set(t.Context(), "elsewhere", nil)))
+	}
+	return db, values
+}
+
+func TestAnotherStoreTakesTheAddress(t *testing.T) {
+	for name, c := range map[string]struct {
+		ahead, maxWatches int
+		watch, mirror     error
+	}{
+		"higher revision":         {ahead: 3, watch: kv.ErrCompacted},
+		"same revision":           {watch: kv.ErrCompacted},
+		"lower revision":          {ahead: -3, watch: kv.ErrFutureRevision, mirror: kv.ErrFutureRevision},
+		"lower revision, polling": {ahead: -3, maxWatches: 1, watch: kv.ErrFutureRevision, mirror: kv.ErrFutureRevision},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				old, want := numbered(t, 1, 5, c.maxWatches)
+				other, otherValues := numbered(t, 2, 5+c.ahead, 0)
+				var serving atomic.Pointer[replkv.DB]
+				serving.Store(old)
+				s := &site{member: func(int) *replkv.DB { return serving.Load() }}
+				remote := s.client(t, 1)
+				watched := make(chan error, 1)
+				go func() { watched <- awaitEvent(remote.Watch(t.Context(), kv.All())) }()
+				time.Sleep(time.Second)
+				m, err := kv.Table[int]{Store: remote, Prefix: "t/"}.Mirror(t.Context())
+				check(t, err)
+				synctest.Wait()
+				serving.Store(other)
+				s.disconnect()
+				time.Sleep(5 * time.Second)
+				if c.mirror == nil {
+					want = otherValues
+				}
+				if got, _, err := m.All(); !maps.Equal(got, want) || !errors.Is(err, c.mirror) {
+					t.Errorf("the Mirror has %v and %v, want %v and %v", got, err, want, c.mirror)
+				}
+				remote.Close()
+				if err := <-watched; !errors.Is(err, c.watch) {
+					t.Errorf("the Watch has ended with %v, want %v", err, c.watch)
+				}
+			})
+		})
+	}
+}
