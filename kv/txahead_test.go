@@ -427,3 +427,23 @@ func TestLoopWaitsOnceForAClusterThatIsDown(t *testing.T) {
 		}
 	})
 }
+
+func TestSlowRequestsKeepTheirBatches(t *testing.T) {
+	for _, delay := range []time.Duration{260 * time.Millisecond, 2 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			var requests atomic.Int64
+			c := authorizedClient(t, func(_ context.Context, a kv.Access) error {
+				if a.Op == "Revision" { // the client probes a slow member
+					return nil
+				}
+				requests.Add(1)
+				time.Sleep(delay)
+				return nil
+			})
+			wantTeam(t, "Find", users(c, byTag).Find(t.Context(), "tag", team), 0, nil)
+			if n := requests.Load(); n > 17 {
+				t.Errorf("a Find of %d records took %d requests of %v each, want at most 17", teamSize, n, delay)
+			}
+		})
+	}
+}
