@@ -1,0 +1,108 @@
+package kv_test
+
+import (
+	"fmt"
+	"iter"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/client"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/replkvtest"
+	"github.com/replkv/replkv/transport/memnet"
+)
+
+// distantClient returns a client whose member is one round trip of this length away.
+func distantClient(t *testing.T, db *replkv.DB, trip time.Duration) *client.Client {
+	network := memnet.New()
+	network.Delay("client", "store", trip)
+	l, err := network.Listen("store:1")
+	must(t, err)
+	server := grpc.NewServer(replkv.ServerOptions()...)
+	must(t, db.RegisterClient(server))
+	go server.Serve(l)
+	t.Cleanup(server.Stop)
+	dial := grpc.WithContextDialer(network.Dialer("client"))
+	c, _ := countedClient(t, client.Config{Endpoints: []string{"passthrough:///store:1"}, Insecure: true, DialOptions: []grpc.DialOption{dial}})
+	must(t, c.Ready(t.Context()))
+	must(t, errOnly(c.Set(t.Context(), "a", nil)))
+	return c
+}
+
+// yields returns an error unless a sequence has want elements.
+func yields[T any](want int, all iter.Seq2[T, error]) error {
+	n := 0
+	for _, err := range all {
+		if err != nil {
+			return err
+		}
+		n++
+	}
+	if n != want {
+		return fmt.Errorf("got %d results, want %d", n, want)
+	}
+	return nil
+}
+
+func withEmails(n int, domain string) (u user) {
+	for i := range n {
+		u.Email += fmt.Sprint(i, "@", domain, " ")
+	}
+	return u
+}
+
+// TestRoundTrips checks the table in docs/performance.md.
+func TestRoundTrips(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const trip = 20 * time.Millisecond
+		ctx := t.Context()
+		db := replkvtest.Open(t)
+		w := users(kv.Sub(db, "t/"), byEmail, byTag).BulkWriter(ctx)
+		var keys []string
+		for i := range 1000 {
+			must(t, w.Set(teamKey(i), user{Email: teamKey(i), Tags: []string{"team"}}))
+			keys = append(keys, "t/users/"+teamKey(i))
+		}
+		must(t, w.Flush())
+		c := distantClient(t, db, trip)
+		table := users(kv.Sub(c, "t/"), byEmail, byTag)
+
+		last := time.Now()
+		took := func(want int, call string, err error) {
+			t.Helper()
+			if got := int(time.Since(last).Round(trip) / trip); got != want || err != nil {
+				t.Errorf("%s took %d round trips and returned %v, want %d and nil", call, got, err, want)
+			}
+			last = time.Now()
+		}
+		took(1, "Get", errOnly(c.Get(ctx, "a")))
+		took(1, "GetMany", errOnly(c.GetMany(ctx, keys[:100]...)))
+		took(1, "Count", errOnly(c.Count(ctx, kv.All())))
+		took(1, "Set", errOnly(c.Set(ctx, "b", nil)))
+		took(1, "Delete", errOnly(c.Delete(ctx, "b")))
+		took(1, "Txn", errOnly(c.Txn(ctx, kv.Txn{Then: []kv.Op{kv.SetOp("b", nil)}})))
+		took(1, "a short Scan", yields(63, c.Scan(ctx, kv.Between(keys[0], keys[63]))))
+		took(1, "Scan with Limit", yields(200, c.Scan(ctx, kv.All(), kv.Limit(200))))
+		took(2, "a long Scan", yields(200, c.Scan(ctx, kv.Between(keys[0], keys[200]))))
+		took(2, "View", c.View(ctx, func(tx *kv.ReadTx) error { return errOnly(tx.GetMany(keys[:32]...)) }))
+		took(3, "Update", errOnly(c.Update(ctx, func(tx *kv.Tx) error {
+			must(t, errOnly(tx.Get("a")))
+			return tx.Set("a", nil)
+		})))
+		took(2, "Lookup", errOnly(table.Lookup(ctx, "email", "007")))
+		took(2, "Lookup with Local", errOnly(table.Lookup(ctx, "tag", "team", kv.Local())))
+		took(3, "Lookup through a wrapper", errOnly(users(transparent{table.Store}, byTag).Lookup(ctx, "tag", "team")))
+		took(2, "a short Find", yields(31, table.Find(ctx, "email", kv.Between("000", "031"))))
+		took(33, "a long Find", yields(1000, table.Find(ctx, "tag", team)))
+		_, _, err := table.Page(ctx, "tag", team, "", 31)
+		took(4, "Page", err)
+		took(3, "Set of a new record", errOnly(table.Set(ctx, "ann", withEmails(30, "home"))))
+		took(3, "Set of the same values", errOnly(table.Set(ctx, "ann", withEmails(30, "home"))))
+		took(4, "Set of other values", errOnly(table.Set(ctx, "ann", withEmails(30, "work"))))
+		took(4, "Delete of a record", errOnly(table.Delete(ctx, "ann")))
+	})
+}
