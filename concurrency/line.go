@@ -71,6 +71,9 @@ func joinLine(store kv.KV, q queue, me spot) (l *line, leave func()) {
 	defer l.mu.Unlock()
 	if i, known := slices.BinarySearchFunc(l.spots, me, spot.compare); !known {
 		l.spots = slices.Insert(l.spots, i, me)
+		if l.through >= me.created { // the scan lacks me, so another store may have taken a client's address
+			l.through = 0
+		}
 	}
 	return l, leave
 }

@@ -1,6 +1,7 @@
 package troubles
 
 import (
+	"context"
 	"errors"
 	"maps"
 	"strconv"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/concurrency"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/replkvtest"
 )
@@ -68,4 +70,30 @@ func TestAnotherStoreTakesTheAddress(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestLockOnAnotherStoreWaitsForItsHolder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		old, _ := numbered(t, 1, 20, 0)
+		other, _ := numbered(t, 2, 0, 0)
+		check(t, campaign(t.Context(), old))
+		check(t, campaign(t.Context(), other))
+		var serving atomic.Pointer[replkv.DB]
+		serving.Store(old)
+		s := &site{member: func(int) *replkv.DB { return serving.Load() }}
+		remote := s.client(t, 1)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		go campaign(ctx, remote) // it shares what it knows of the queue with later waiters
+		time.Sleep(time.Second)
+		serving.Store(other)
+		s.disconnect()
+		s.interceptor.set(errors.New("the first waiter does not notice yet"))
+		synctest.Wait()
+		session, err := concurrency.NewSession(ctx, remote, 0)
+		check(t, err)
+		if err := lock(ctx, session); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Lock has returned %v, want it to wait", err)
+		}
+	})
 }
