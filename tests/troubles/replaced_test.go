@@ -5,10 +5,15 @@ import (
 	"errors"
 	"maps"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/concurrency"
@@ -88,12 +93,59 @@ func TestLockOnAnotherStoreWaitsForItsHolder(t *testing.T) {
 		time.Sleep(time.Second)
 		serving.Store(other)
 		s.disconnect()
-		s.interceptor.set(errors.New("the first waiter does not notice yet"))
+		s.interceptor.set(status.Error(codes.Unauthenticated, "the first waiter does not notice yet"))
 		synctest.Wait()
 		session, err := concurrency.NewSession(ctx, remote, 0)
 		check(t, err)
 		if err := lock(ctx, session); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("Lock has returned %v, want it to wait", err)
+		}
+	})
+}
+
+func TestQuietCopyKeepsItsKeysAfterAWipe(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		old, _ := numbered(t, 1, 0, 0)
+		wiped, _ := numbered(t, 2, 3, 0)
+		var serving atomic.Pointer[replkv.DB]
+		serving.Store(old)
+		s := &site{member: func(int) *replkv.DB { return serving.Load() }}
+		time.AfterFunc(10*time.Second, func() {
+			serving.Store(nil)
+			s.disconnect()
+		})
+		time.AfterFunc(time.Minute, func() { serving.Store(wiped) })
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		for c, err := range kv.WatchSnapshot(ctx, s.client(t, 1), kv.Prefix("t/")) {
+			if serving.Load() != old && !errors.Is(err, kv.ErrFutureRevision) {
+				t.Fatalf("got %v and %v, want ErrFutureRevision", c, err)
+			}
+			for range 10 {
+				check(t, second(old.Set(ctx, "elsewhere", nil)))
+			}
+		}
+	})
+}
+
+func TestMirrorMixesNoStores(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, inA := numbered(t, 1, 0, 0)
+		b, _ := numbered(t, 2, 0, 0)
+		s := &site{member: func(i int) *replkv.DB { return []*replkv.DB{a, b}[i] }}
+		var scanned atomic.Bool
+		// Only the first Scan goes to b.
+		remote := s.client(t, 2, grpc.WithStreamInterceptor(func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+			if strings.HasSuffix(conn.Target(), "0") != scanned.Load() {
+				return nil, status.Error(codes.Unavailable, "try the other endpoint")
+			}
+			scanned.Store(true)
+			return open(ctx, desc, conn, method, opts...)
+		}))
+		m, err := kv.Table[int]{Store: remote, Prefix: "t/"}.Mirror(t.Context())
+		check(t, err)
+		if got, _, err := m.All(); err != nil || !maps.Equal(got, inA) {
+			t.Errorf("the Mirror has %v and %v, want %v", got, err, inA)
 		}
 	})
 }
