@@ -6,7 +6,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 
 	"google.golang.org/grpc"
@@ -14,6 +13,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -40,20 +40,14 @@ var aboutSize = regexp.MustCompile(`message.* (larger than max|too large|exceeds
 // sentMethods records for which methods a client's credentials and interceptors have let a request
 // pass. If they never have, they are probably set up wrongly, and their error should end a loop.
 type sentMethods struct {
-	some  atomic.Bool
-	names sync.Map
+	some, watch atomic.Bool
 }
 
 func (s *sentMethods) note(method string) {
-	if !s.has(method) {
-		s.names.Store(method, true)
-		s.some.Store(true)
+	s.some.Store(true)
+	if method == replkvv1.KV_Watch_FullMethodName {
+		s.watch.Store(true)
 	}
-}
-
-func (s *sentMethods) has(method string) bool {
-	_, ok := s.names.Load(method)
-	return ok
 }
 
 // markUnsent marks the error of a request that has not left the process, if a token source that
@@ -66,8 +60,10 @@ func (s *sentMethods) markUnsent(ctx context.Context, method string, err error) 
 	switch code := status.Code(err); {
 	case code == codes.Unauthenticated, strings.Contains(err.Error(), "per-RPC creds failed"):
 		passes = s.some.Load()
-	case code == codes.Unknown, code == codes.Internal: // an interceptor may forbid some methods
-		passes = s.has(method)
+	case code == codes.Unknown, code == codes.Internal:
+		// An interceptor may lack a token, or forbid the call. Loops watch only after they have
+		// read, so a caller that is forbidden does not get that far.
+		passes = method == replkvv1.KV_Watch_FullMethodName && s.watch.Load()
 	}
 	if passes {
 		return passingError{err}

@@ -88,6 +88,10 @@ func (s *Store) decode(item kv.Item) (x session, err error) {
 // might. The caller then has to trust the store's reads.
 func (s *Store) current(ctx context.Context) (kv.Revision, error) {
 	res, err := s.keys.Txn(ctx, kv.Txn{})
+	var trouble interface{ Passing() bool } // of a rate limiter, or of a client's token source
+	if errors.As(err, &trouble) && trouble.Passing() {
+		return 0, err
+	}
 	if errors.Is(err, kv.ErrNoLeader) || errors.Is(err, kv.ErrOverloaded) || errors.Is(err, context.DeadlineExceeded) {
 		return 0, err
 	}

@@ -44,8 +44,10 @@ func noLeader(_ string, err error) bool { return errors.Is(err, kv.ErrNoLeader) 
 func succeeds(_ string, err error) bool { return err == nil }
 func mayFail(_ string, err error) bool  { return err == nil || retry.Passes(err) }
 
-// streamsFail expects a lasting error from Leases, which the interceptor has never let pass.
-func streamsFail(verb string, err error) bool { return mayFail(verb, err) == (verb != "Leases") }
+// streamsFail expects a lasting error from Leases and Scan, which the interceptor may forbid.
+func streamsFail(verb string, err error) bool {
+	return mayFail(verb, err) == (verb != "Leases" && verb != "Scan")
+}
 
 // keeps expects an error with this code that passes, without matching an error of the store.
 func keeps(code codes.Code) func(string, error) bool {
