@@ -70,6 +70,15 @@ func TestThreeMembers(t *testing.T) {
 	members[1].backsUp()
 	fits(t, "a backup", members...)
 
+	// The leader keeps the log for the first absence. The second exceeds a quarter of the state.
+	for _, missed := range []int{keys / 5, keys / 2} {
+		members[2].Kill()
+		members[0].ask("set 0 %d %d 0", missed, valueBytes)
+		run(2)
+		members[2].hasAll()
+		fits(t, fmt.Sprintf("a member has missed %d writes", missed), members...)
+	}
+
 	for i, c := range members {
 		c.Kill()
 		run(i)

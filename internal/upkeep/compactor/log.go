@@ -45,6 +45,9 @@ func (l *Log) Grown(bytes int) {
 // Ask makes a snapshot due.
 func (l *Log) Ask() { l.due.Ask() }
 
+// Postpone makes a snapshot due with the next entry that is applied.
+func (l *Log) Postpone() { l.bytes.Store(l.limit) }
+
 // Busy reports whether a snapshot is due or being taken.
 func (l *Log) Busy() bool { return l.due.Pending() }
 
