@@ -172,3 +172,13 @@ func TestReplaceChecksAddressFirst(t *testing.T) {
 	s.run(3, "member replace 3 3 127.0.0.1", "a port from 1 to 65535")
 	s.run(0, "member ls", three.addr)
 }
+
+func TestEscapedJSONCopiesOnlyToEscape(t *testing.T) {
+	if got, want := string(escapedJSON([]byte("\x7fé\u009b\U000e0001~\n"))), `\u007fé\u009b\udb40\udc01~`+"\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	printable := []byte(strings.Repeat("aé", 1000))
+	if n := testing.AllocsPerRun(100, func() { escapedJSON(printable) }); n != 0 {
+		t.Errorf("printable text takes %v allocations, want none", n)
+	}
+}
