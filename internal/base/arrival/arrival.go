@@ -118,7 +118,11 @@ type reader struct {
 func (r *reader) Read(p []byte) (int, error) {
 	n, err := r.inner.Read(p)
 	if report, due := r.transfer.add(n); due {
-		r.transfer.meter.log.Info("receiving the state", "progress", report.String())
+		attrs := []any{"progress", report.String()}
+		if report.From == Member {
+			attrs = append(attrs, "limit", "the sender's Config.SnapshotRateBytes (--snapshot-rate)")
+		}
+		r.transfer.meter.log.Info("receiving the state", attrs...)
 	}
 	return n, err
 }
