@@ -423,7 +423,7 @@ func (s *segment) readFile(buf []byte) ([]byte, error) {
 		return nil, err
 	}
 	if int64(cap(buf)) < size {
-		buf = make([]byte, size)
+		buf = make([]byte, size, size+size/16) // the next file may be slightly larger
 	}
 	buf = buf[:size]
 	if n, err := s.file.ReadAt(buf, 0); err != nil && !(errors.Is(err, io.EOF) && n == len(buf)) {

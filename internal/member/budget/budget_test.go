@@ -37,7 +37,7 @@ func TestOtherSizes(t *testing.T) {
 	if got, want := (Process{Memory: 4 << 30}).Sizes(0), (Sizes{2 << 30, 512 * mib, 16 * mib, 8 * mib, 64 * mib, 64 * mib, 16 * mib}); got != want {
 		t.Errorf("in 4 GiB: %+v, want %+v", got, want)
 	}
-	if got, want := (Process{Memory: 128 * mib}).Sizes(mib), (Sizes{64 * mib, mib, 2 * mib, 3 * mib, 16 * mib, 16 * mib, 4 * mib}); got != want {
+	if got, want := (Process{Memory: 128 * mib}).Sizes(mib), (Sizes{64 * mib, mib, 2 * mib, 3 * mib, 4 * mib, 16 * mib, 4 * mib}); got != want {
 		t.Errorf("in 128 MiB, with the program's own cache: %+v, want %+v", got, want)
 	}
 	if got := (Process{Memory: 128 * mib}).Sizes(128 * mib).WatchQueues; got != 64*mib {
