@@ -83,12 +83,12 @@ func joinLine(store kv.KV, q queue, me spot) (l *line, leave func()) {
 const mostChecked = 16
 
 // before returns the nearest known places ahead of me. all is true if no other place can be ahead
-// of me.
+// of me. A scan that lacks me cannot show that.
 func (l *line) before(me spot) (spots []spot, all bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	i, _ := slices.BinarySearchFunc(l.spots, me, spot.compare)
-	return slices.Clone(l.spots[max(0, i-mostChecked):i]), i <= mostChecked && l.through >= me.created
+	i, known := slices.BinarySearchFunc(l.spots, me, spot.compare)
+	return slices.Clone(l.spots[max(0, i-mostChecked):i]), known && i <= mostChecked && l.through >= me.created
 }
 
 // scanned returns the revision of the latest scan.
