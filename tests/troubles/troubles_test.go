@@ -44,11 +44,6 @@ func noLeader(_ string, err error) bool { return errors.Is(err, kv.ErrNoLeader) 
 func succeeds(_ string, err error) bool { return err == nil }
 func mayFail(_ string, err error) bool  { return err == nil || retry.Passes(err) }
 
-// streamsFail expects a lasting error from Leases and Scan, which the interceptor may forbid.
-func streamsFail(verb string, err error) bool {
-	return mayFail(verb, err) == (verb != "Leases" && verb != "Scan")
-}
-
 // keeps expects an error with this code that passes, without matching an error of the store.
 func keeps(code codes.Code) func(string, error) bool {
 	return func(_ string, err error) bool {
@@ -124,19 +119,23 @@ var troubles = map[string]trouble{
 	"token source": {expect: keeps(codes.Unauthenticated), onlyClients: true, quick: true, begin: func(s *scene) func() {
 		return s.fail(&s.tokens, errors.New("the issuer is down"))
 	}},
-	"token source in an interceptor": {expect: streamsFail, onlyClients: true, begin: func(s *scene) func() {
-		return s.fail(&s.interceptor, errors.New("the issuer is down"))
+	"token source in an interceptor": {expect: mayFail, onlyClients: true, begin: func(s *scene) func() {
+		return s.fail(&s.interceptor, status.Error(codes.Unauthenticated, "the issuer is down"))
 	}},
 }
 
-func TestLoopsOutlastTrouble(t *testing.T) {
+func TestLoopsOutlastTrouble(t *testing.T) { runTroubles(t, true) }
+
+func TestLoopsOutlastFurtherTrouble(t *testing.T) {
+	sweep.Heavy(t)
+	runTroubles(t, false)
+}
+
+func runTroubles(t *testing.T, quick bool) {
 	for name, tr := range troubles {
-		t.Run(name, func(t *testing.T) {
-			if !tr.quick {
-				sweep.Heavy(t)
-			}
-			synctest.Test(t, tr.run)
-		})
+		if tr.quick == quick {
+			t.Run(name, func(t *testing.T) { synctest.Test(t, tr.run) })
+		}
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
@@ -67,7 +68,7 @@ func TestDistantUsersWriteBesideOneThatStalls(t *testing.T) {
 
 func TestUsersGetTheirResultsAfterLostAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const users = 60
+		const users = 300
 		var sent sync.Map
 		c := single(t).client(t, 1, around(func(_ context.Context, _ bool, req any, send func() error) error {
 			err := send()
@@ -79,6 +80,7 @@ func TestUsersGetTheirResultsAfterLostAnswers(t *testing.T) {
 		}))
 		check(t, second(c.Set(t.Context(), "large", make([]byte, 16<<10))))
 		crowd(t, users, 0, func(ctx context.Context) error {
+			ctx = metadata.AppendToOutgoingContext(ctx, "tenant", "a")
 			return second(c.Txn(ctx, kv.Txn{Then: []kv.Op{kv.SetOp("k", nil), kv.GetOp(kv.Key("large"))}}))
 		})
 		if item, err := c.Get(t.Context(), "k"); err != nil || item.Version != users {
@@ -119,6 +121,29 @@ func TestForbiddenUserGetsNoEndlessLoop(t *testing.T) {
 		check(t, first(kv.WatchSnapshot(ctx, c, kv.All())))
 		if err := first(kv.WatchSnapshot(as(ctx, unlucky), c, kv.All())); !errors.Is(err, errForbidden) {
 			t.Errorf("got %v, want the interceptor's error", err)
+		}
+	})
+}
+
+func TestRefusedSessionIsRequestedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var opened atomic.Int64
+		c := single(t).client(t, 1, around(func(ctx context.Context, isUnlucky bool, req any, send func() error) error {
+			if _, opens := req.(*replkvv1.OpenSessionRequest); opens && opened.Add(1) == 2 {
+				return status.Error(codes.ResourceExhausted, "slow down")
+			}
+			if isUnlucky {
+				<-ctx.Done()
+			}
+			return send()
+		}))
+		check(t, second(c.Set(t.Context(), "k", nil)))
+		go c.Set(as(t.Context(), unlucky), "k", nil)
+		synctest.Wait()
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		for range 100 {
+			check(t, second(c.Set(ctx, "k", nil)))
 		}
 	})
 }
