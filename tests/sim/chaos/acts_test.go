@@ -45,6 +45,9 @@ func TestFaultsAct(t *testing.T) {
 		{"loss of all", canFilter, func(n *node) fault { return newFilter(n, "numgen random mod 100 < 99 drop", accept) }, 1, 2900 * ms},
 		{"cut, both ways", canFilter, func(n *node) fault { return bothWays(n, nil) }, 1, 2900 * ms},
 	} {
+		if !allowed(c.name) {
+			continue
+		}
 		if err := c.possible(l.nodes[0]); err != nil {
 			fmt.Printf("chaos: SKIPPED: %s: %v\n", c.name, err)
 			continue

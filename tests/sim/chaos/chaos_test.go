@@ -134,12 +134,17 @@ type chaos struct {
 	skipped           []string // kinds that were skipped, and the reason for each
 }
 
-// choose selects the kinds of faults that work on this machine. REPLKV_CHAOS_KINDS can restrict
-// them to a list of names, separated by semicolons.
+// allowed reports whether the tests may use a kind of fault. Both variables hold names, separated by
+// semicolons.
+func allowed(kind string) bool {
+	lists := func(variable string) bool { return slices.Contains(strings.Split(os.Getenv(variable), ";"), kind) }
+	return (os.Getenv("REPLKV_CHAOS_KINDS") == "" || lists("REPLKV_CHAOS_KINDS")) && !lists("REPLKV_CHAOS_WITHOUT")
+}
+
+// choose selects the allowed kinds of faults that work on this machine.
 func (c *chaos) choose(t *testing.T) {
-	only := strings.FieldsFunc(os.Getenv("REPLKV_CHAOS_KINDS"), func(r rune) bool { return r == ';' })
 	for _, k := range slices.Concat(kinds, sieges) {
-		if len(only) > 0 && !slices.Contains(only, k.name) {
+		if !allowed(k.name) {
 			continue
 		}
 		if k.possible != nil {
