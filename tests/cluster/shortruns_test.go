@@ -137,7 +137,7 @@ func TestOverlappingRollout(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				j := &hourlyJob{bucket: farBucket{delay: 30 * time.Millisecond}}
 				b := &j.bucket
-				for range 2 { // so the new process takes a base backup, and the old one becomes historical
+				for range 2 { // so the new process takes a base backup
 					j.run(t)
 				}
 				old := openSingle(t, withoutDisk(b))
@@ -167,7 +167,7 @@ func TestOverlappingRollout(t *testing.T) {
 				stopped := old.Shutdown(t.Context())
 				if c.stopFails {
 					if stopped == nil {
-						t.Error("Shutdown has returned nil, although a restore overlooks its last write")
+						t.Error("Shutdown has returned nil, although it has not recorded its rival")
 					}
 					return
 				}
@@ -184,6 +184,41 @@ func TestOverlappingRollout(t *testing.T) {
 				}
 				if !c.forks && (err != nil || !exists(t, third, "old") || !exists(t, third, "new")) {
 					t.Errorf("the next Open has returned %v, want a store with the writes of both processes", err)
+				}
+			})
+		})
+	}
+}
+
+// The old process uploads a write, and is killed before it has noticed the new one. One of any three
+// consecutive runs takes a base backup, after which a restore does not need its parent.
+func TestKillDuringAnOverlap(t *testing.T) {
+	for earlier := range 3 {
+		t.Run(fmt.Sprint(earlier, " earlier runs"), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				j := &hourlyJob{bucket: farBucket{delay: 30 * time.Millisecond}}
+				b := &j.bucket
+				for range earlier {
+					j.run(t)
+				}
+				old := openSingle(t, withoutDisk(b))
+				setFor(t, old, "old", time.Hour)
+				time.Sleep(20 * time.Second)
+				next := openSingle(t, withoutDisk(b))
+				setFor(t, next, "new", time.Hour)
+				time.Sleep(3 * time.Second)
+				setFor(t, old, "late", time.Hour)
+				time.Sleep(2 * time.Second)
+				afterKill := b.Clone()
+				if names := afterKill.Names(".rivals"); len(names) > 0 {
+					t.Fatalf("the archive has %q, so the kill is too late for this test", names)
+				}
+				third, err := replkv.Open(withoutDisk(afterKill))
+				if err == nil {
+					third.Close()
+				}
+				if !errors.Is(err, archive.ErrFork) {
+					t.Errorf("the next Open has returned %v, want ErrFork", err)
 				}
 			})
 		})

@@ -63,7 +63,7 @@ func (e *PruneInput) Actions() (out PruneActions) {
 	if tip == nil || !meta.mayPrune(tip.Name) {
 		return out
 	}
-	out.Markers = e.Catalog.HistoricalMarkers(PlanNewest(tip))
+	out.Markers = e.Catalog.leaderMarkers(tip)
 	if e.Retention < 0 {
 		return out
 	}
@@ -95,6 +95,18 @@ func (e *PruneInput) Actions() (out PruneActions) {
 // mayPrune reports whether a timeline's cluster may mark and delete its history.
 func (meta Metadata) mayPrune(timeline string) bool {
 	return !meta.Retired[timeline] && !meta.sharedWithConcurrentWriter(timeline)
+}
+
+// leaderMarkers is HistoricalMarkers for the leader of tip, which never marks tip's parent. The
+// parent's cluster may still be running, and a marker would hide its last uploads from the next
+// restore. The timelines that the parent needs stay unmarked too, so readers list them all at once.
+func (c *Catalog) leaderMarkers(tip *TimelineObjects) []string {
+	p := PlanNewest(tip)
+	parent := c.Find(tip.Origin.Timeline)
+	if p != nil && p.Parent == nil && parent != nil && c.Metadata.Continues(tip.Name, parent) {
+		p = PlanNewest(parent)
+	}
+	return c.HistoricalMarkers(p)
 }
 
 // HistoricalMarkers returns the names of the markers to create for the ancestors that p does not

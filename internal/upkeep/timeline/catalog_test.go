@@ -199,15 +199,16 @@ func TestPruneAcrossJoints(t *testing.T) {
 		{name: "the child needs its parent", old: "a: 1 2-3 3 4-4, t<a@4: 5-6", recent: "7-99", want: "a: 3 4-4, t: 5-6 7-99"},
 		{name: "and its grandparent", old: "a: 1 2-4, b<a@4: 5-6, t<b@6: 7-8", recent: "9-99", want: "a: 1 2-4, b: 5-6, t: 7-8 9-99"},
 		{name: "a cut entry needs the base before it", old: "a: 1 2-4 4, t<a@4/: 5-6", recent: "7-99", want: "a: 1 4 2-4, t: 5-6 7-99"},
-		{name: "a recent base settles the ancestors", old: "a: 1 2-4, b<a@4: 5-6, t<b@6: 7-8", recent: "9-99 99", want: "a: 1 2-4, b: 5-6, t: 99 7-8 9-99",
-			marks: "a_b.continued b_t.continued"},
+		{name: "a recent base does not hide the parent", old: "a: 1 2-4, b<a@4: 5-6, t<b@6: 7-8", recent: "9-99 99", want: "a: 1 2-4, b: 5-6, t: 99 7-8 9-99"},
+		{name: "the parent's base settles its ancestors", old: "a: 1 2-4, b<a@4: 5-6 6, d<a@4: 5-5, t<b@6: 7-8, d.retired", recent: "9-99 99",
+			want: "a: 1 2-4, d: 5-5, b: 6, t: 99 7-8 9-99", marks: "a.retired a_b.continued d.retired"},
 		{name: "an old one replaces them", old: "a: 1 2-4, b<a@4: 5-6, t<b@6: 7-8 8 doubt@7, a_b.continued", recent: "9-99", want: "t: 8 9-99"},
 		{name: "settled ones expire", old: "a: 1 2-4, b<a@4: 5-6 6, t<b@6: 7-8, a_b.continued, b_t.continued", recent: "9-99 99", want: "b: 6, t: 99 7-8 9-99",
 			marks: "b_t.continued"},
 		{name: "a settled one that has grown stays", old: "a: 1 2-4 5-5, t<a@4: 5-8 8, a_t.continued", recent: "9-99", want: "a: 1 2-4 5-5, t: 8 9-99", marks: "a_t.continued"},
 		{name: "a retired drill keeps what it needs", old: "t: 1 2-3 4-5 5, d<t@3: 4-4, d.retired", recent: "6-99", want: "d: 4-4, t: 1 5 2-3 6-99", marks: "d.retired"},
 		{name: "also of an ancestor", old: "a: 1 2-3 4-5, d<a@3: 4-4, t<a@5: 6-7 7, d.retired", recent: "8-99", want: "a: 1 2-3, d: 4-4, t: 7 8-99",
-			marks: "a.retired a_t.continued d.retired"},
+			marks: "a.retired d.retired"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			b, began := &membucket.Bucket{}, time.Now()

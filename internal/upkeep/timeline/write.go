@@ -242,8 +242,7 @@ func (w *writer) switchToBase(o *catalog.Object) {
 			p.Extend(c)
 		}
 		if old.Parent != nil {
-			// The plan no longer needs the ancestor timelines, so pruning can mark them as
-			// historical.
+			// The plan no longer needs the ancestor timelines, so pruning examines them again.
 			w.pruneAt = time.Time{}
 		}
 	}
