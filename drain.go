@@ -29,8 +29,9 @@ const shutdownWithLimit = 25 * time.Second
 // limit if ctx has no deadline.
 //
 // The store waits for the handlers for at most half of the time that is left. After that, their
-// calls of the store return ErrClosed. If the server is still busy when ctx is done, ShutdownWith
-// cancels its calls, and returns ctx's error without waiting for the handlers.
+// calls of the store return ErrClosed. Writes in progress get half of the rest. If the server is
+// still busy when ctx is done, ShutdownWith cancels its calls, and returns ctx's error without
+// waiting for the handlers.
 //
 // If srv also serves the peers, the member first hands over its vote and its leadership. Handlers
 // can then use the store for about 6 s, provided that the other members keep their leader and have
@@ -93,7 +94,10 @@ func (db *DB) shutdownWith(ctx context.Context, srv *grpc.Server) error {
 	}()
 	db.clients().dismiss(ErrClosed)
 	db.awaitHandlers(ctx, stopped, shared)
-	err := db.shutdown(ctx, leave)
+	// Handlers may have begun writes after the quorum was gone. Those must leave time for the archive.
+	writes, cancel := context.WithTimeout(db.ctx, halfLeft(ctx))
+	defer cancel()
+	err := db.shutdown(ctx, writes, leave)
 	select {
 	case <-stopped:
 	case <-ctx.Done():

@@ -3,6 +3,7 @@ package mounted
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -148,6 +149,42 @@ func TestAllStopTogether(t *testing.T) {
 		restored, err := cluster.RestoreArchive(t.Context(), archive.Source{Bucket: s.cfgs[0].Archive.Bucket})
 		if err != nil || len(restored.Items) != 1 {
 			t.Errorf("the archive has %d items, want 1: %v", len(restored.Items), err)
+		}
+	})
+}
+
+// Without a quorum, a write waits until its caller's deadline, which is later than that of the stop.
+func TestAllStopWhileHandlersWrite(t *testing.T) {
+	sweep.Heavy(t)
+	onBothPorts(t, func(t *testing.T, s *site) {
+		patient, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var stopping sync.WaitGroup
+		written := make([]replkv.Revision, len(s.dbs))
+		for i := range s.dbs {
+			result := s.begin(patient, i, func(ctx context.Context, db *replkv.DB) error {
+				for range 20 * (i + 1) {
+					rev, err := db.Set(ctx, "last", nil)
+					if err != nil {
+						return err
+					}
+					written[i] = rev
+					time.Sleep(50 * time.Millisecond)
+				}
+				return nil
+			})
+			stopping.Go(func() {
+				time.Sleep(500 * time.Millisecond)
+				if err := s.stop(i, 22*time.Second); err != nil {
+					t.Errorf("replica %d: %v", i, err)
+				}
+				<-result
+			})
+		}
+		stopping.Wait()
+		restored, err := cluster.RestoreArchive(t.Context(), archive.Source{Bucket: s.cfgs[0].Archive.Bucket})
+		if err != nil || len(restored.Items) != 1 || restored.Items[0].ModRevision < slices.Max(written) {
+			t.Errorf("the archive has %v, want the writes at the revisions %v: %v", restored.Items, written, err)
 		}
 	})
 }
