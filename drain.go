@@ -29,9 +29,12 @@ const shutdownWithLimit = 25 * time.Second
 // limit if ctx has no deadline.
 //
 // The store waits for the handlers for at most half of the time that is left. After that, their
-// calls of the store return ErrClosed. Writes in progress get half of the rest. If the server is
-// still busy when ctx is done, ShutdownWith cancels its calls, and returns ctx's error without
-// waiting for the handlers.
+// calls of the store return ErrClosed. If the server is still busy when ctx is done, ShutdownWith
+// cancels its calls, and returns ctx's error without waiting for the handlers.
+//
+// Without a quorum, writes in progress can hold up the stop until ctx is done. A cluster with an
+// archive gives them only half of the remaining time, and then uploads the acknowledged writes. The
+// others may fail with ErrOutcomeUnknown, even if ShutdownWith returns nil.
 //
 // If srv also serves the peers, the member first hands over its vote and its leadership. Handlers
 // can then use the store for about 6 s, provided that the other members keep their leader and have
@@ -94,9 +97,13 @@ func (db *DB) shutdownWith(ctx context.Context, srv *grpc.Server) error {
 	}()
 	db.clients().dismiss(ErrClosed)
 	db.awaitHandlers(ctx, stopped, shared)
-	// Handlers may have begun writes after the quorum was gone. Those must leave time for the archive.
-	writes, cancel := context.WithTimeout(db.ctx, halfLeft(ctx))
-	defer cancel()
+	writes := db.ctx
+	if db.uploader != nil && !db.isSoleVoter() {
+		// Handlers may have begun writes after the quorum was gone. Those must leave time for the archive.
+		var cancel context.CancelFunc
+		writes, cancel = context.WithTimeout(writes, halfLeft(ctx))
+		defer cancel()
+	}
 	err := db.shutdown(ctx, writes, leave)
 	select {
 	case <-stopped:
