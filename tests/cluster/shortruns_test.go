@@ -13,6 +13,7 @@ import (
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/internal/testkit/membucket"
 	"github.com/replkv/replkv/internal/testkit/sweep"
+	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
 // hourlyJob is a single store without a disk that writes one key in each run, and stops at once.
@@ -190,10 +191,10 @@ func TestOverlappingRollout(t *testing.T) {
 	}
 }
 
-// The old process uploads a write, and is killed before it has noticed the new one. One of any three
-// consecutive runs takes a base backup, after which a restore does not need its parent.
+// The old process uploads a write, and is killed before it has noticed the new one. In one of these
+// cases, the new process takes a base backup, after which a restore does not need its parent.
 func TestKillDuringAnOverlap(t *testing.T) {
-	for earlier := range 3 {
+	for earlier := range catalog.BranchPointsBeforeBase {
 		t.Run(fmt.Sprint(earlier, " earlier runs"), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				j := &hourlyJob{bucket: farBucket{delay: 30 * time.Millisecond}}
