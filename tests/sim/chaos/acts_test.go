@@ -4,6 +4,7 @@ package chaos
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 )
@@ -31,21 +32,22 @@ func TestFaultsAct(t *testing.T) {
 	}
 	set(1) // opens the connections
 	for _, c := range []struct {
-		name     string
+		name     string // the kind of fault; a colon starts the variant, if any
 		possible func(*node) error
 		of       func(*node) fault
 		bytes    int
 		atLeast  time.Duration
 	}{
 		{"delay", canDelay, func(n *node) fault { return &delayed{n: n, base: 60 * ms} }, 1, 120 * ms},
-		{"delay of clients, too", canDelay, func(n *node) fault { return &delayed{n: n, base: 60 * ms, clients: true} }, 1, 180 * ms},
+		{"delay: of clients, too", canDelay, func(n *node) fault { return &delayed{n: n, base: 60 * ms, clients: true} }, 1, 180 * ms},
 		{"bandwidth", canShape, func(n *node) fault { return shaped{n, 400} }, 50_000, 1000 * ms},
 		{"slow disk", canThrottle, func(n *node) fault { return &throttled{n: n, iops: 5} }, 1, 150 * ms},
 		{"slow fsync", canTrace, func(n *node) fault { return &traced{n: n, inject: "delay_enter=300000"} }, 1, 300 * ms},
-		{"loss of all", canFilter, func(n *node) fault { return newFilter(n, "numgen random mod 100 < 99 drop", accept) }, 1, 2900 * ms},
+		{"loss: of all", canFilter, func(n *node) fault { return newFilter(n, "numgen random mod 100 < 99 drop", accept) }, 1, 2900 * ms},
 		{"cut, both ways", canFilter, func(n *node) fault { return bothWays(n, nil) }, 1, 2900 * ms},
 	} {
-		if !allowed(c.name) {
+		kind, _, _ := strings.Cut(c.name, ":")
+		if !allowed(kind) {
 			continue
 		}
 		if err := c.possible(l.nodes[0]); err != nil {
