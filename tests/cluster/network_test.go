@@ -28,6 +28,8 @@ func TestFollowersLearnOfEachCommit(t *testing.T) {
 		t.Run(fmt.Sprint(c.members, " members at ", c.roundTrip), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				cluster := distant(t, c.members, c.roundTrip)
+				// The window of appends adapts to a new distance when the first entry is acknowledged.
+				cluster.store(0, "key", nil)
 				want := time.Duration(c.tripsOfGet)*c.roundTrip + 10*time.Millisecond
 				for i := range 200 {
 					time.Sleep(150 * time.Millisecond)
