@@ -20,7 +20,7 @@ type seal struct {
 	writes atomic.Int64 // that have passed the seal, and have no answer yet
 }
 
-var errSealed = fmt.Errorf("%w: the only voter is stopping", kv.ErrClosed)
+var errSealed = fmt.Errorf("%w: the last leader is stopping", kv.ErrClosed)
 
 // submit calls do, unless the seal refuses the batch.
 func (s *seal) submit(ctx context.Context, raw []byte, do func(context.Context, []byte) Answer) Answer {

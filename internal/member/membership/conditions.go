@@ -145,6 +145,15 @@ func (g *Group) TimeToLeave() time.Duration {
 	return g.takes(timeouts.LeaveFixed)
 }
 
+// LeadsLast reports whether this member leads, and all other voters are stopping or unreachable.
+func (g *Group) LeadsLast() bool {
+	stays := func(v raft.Server) bool {
+		p := g.peers.Get(string(v.ID))
+		return string(v.ID) != g.cfg.ID && !p.Stopping && p.Err == nil
+	}
+	return g.cfg.Node.Raft().State() == raft.Leader && !slices.ContainsFunc(g.cfg.Node.Voters(), stays)
+}
+
 // Succeeded reports whether another member leads that is not stopping, and has applied all that
 // this one has.
 func (g *Group) Succeeded(ctx context.Context) bool {

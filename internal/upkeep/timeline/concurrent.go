@@ -181,7 +181,9 @@ func (u *Uploader) markRestoredClusters(ctx context.Context) error {
 
 // stopsAlone reports whether this is a stopping sole voter with RestoreEmpty. It refuses further
 // writes, and its next process restores without waiting for it.
-func (u *Uploader) stopsAlone() bool { return u.cfg.Archive.RestoreEmpty && u.cfg.Node.Sealed() }
+func (u *Uploader) stopsAlone() bool {
+	return u.cfg.Archive.RestoreEmpty && u.cfg.Node.Sealed() && u.cfg.SoleVoter()
+}
 
 // isNextProcess reports whether a cluster with the origin o takes over from this stopping member,
 // as in a rollout: it has restored itself from the timeline own, with its last revision. Only a
