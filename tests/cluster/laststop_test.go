@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -11,13 +12,16 @@ import (
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/internal/testkit/cluster"
+	"github.com/replkv/replkv/internal/testkit/membucket"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
-// A client writes more often than the bucket answers, so the last leader must refuse it to finish.
+// Keys are written and expire more often than the bucket answers, so the last leader must stop both.
 func TestLastVotersStopBesideSteadyWrites(t *testing.T) {
 	sweep.Heavy(t)
+	const ttl = 30 * time.Second
 	for name, layout := range map[string]struct{ voters, nonvoters, down int }{
+		"a single store":          {voters: 1},
 		"three voters":            {voters: 3},
 		"one of them is down":     {voters: 3, down: 1},
 		"a non-voter stays":       {voters: 3, nonvoters: 1},
@@ -44,19 +48,19 @@ func TestLastVotersStopBesideSteadyWrites(t *testing.T) {
 				noErrors(t, err)
 				defer remote.Close()
 
-				ctx, cancel := context.WithTimeout(t.Context(), 35*time.Second)
+				ctx, cancel := context.WithTimeout(t.Context(), ttl+25*time.Second)
 				defer cancel()
 				var acknowledged replkv.Revision
 				var calls sync.WaitGroup
 				calls.Go(func() {
 					for ctx.Err() == nil {
-						if rev, err := remote.Set(ctx, "key", nil); err == nil {
+						if rev, err := remote.Set(ctx, fmt.Sprint("key", acknowledged), nil, replkv.TTL(ttl)); err == nil {
 							acknowledged = rev
 						}
 						time.Sleep(50 * time.Millisecond)
 					}
 				})
-				time.Sleep(10 * time.Second)
+				time.Sleep(ttl)
 				for i := range running {
 					db := c.DB(i)
 					defer c.Stop(i)
@@ -74,4 +78,53 @@ func TestLastVotersStopBesideSteadyWrites(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The bucket is down, so the last leader refuses writes for longer than a lease lasts.
+func TestLastLeaderHandsOverToAReturningVoter(t *testing.T) {
+	sweep.Heavy(t)
+	synctest.Test(t, func(t *testing.T) {
+		const ttl = 5 * time.Second
+		b := new(membucket.Bucket)
+		c := NewCluster(t, 3, archivedTo(b), patient(time.Second))
+		c.Lead(0)
+		c.archived()
+		servers := fronts(t, c)
+		c.Crash(2)
+		b.SetFaults(always("put", membucket.Fail))
+		lease := c.grant(0, ttl)
+		c.leased(0, "lock", lease)
+		remote, err := client.Dial(through(servers[:2]...))
+		noErrors(t, err)
+		defer remote.Close()
+
+		time.Sleep(time.Second)
+		var stopping sync.WaitGroup
+		for i := range 2 {
+			db := c.DB(i)
+			defer c.Stop(i)
+			stopping.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), 25*time.Second)
+				defer cancel()
+				if err := db.Shutdown(ctx); err != nil {
+					t.Errorf("member %d: %v", i, err)
+				}
+			})
+		}
+		defer stopping.Wait()
+		for accepted := true; accepted; time.Sleep(time.Second / 2) {
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+			_, err := remote.KeepAliveOnce(ctx, lease)
+			if err == nil {
+				_, err = remote.Set(ctx, "key", nil)
+			}
+			accepted = err == nil
+			cancel()
+		}
+		time.Sleep(ttl)
+		if _, err := c.DB(0).Get(t.Context(), "lock", replkv.Local()); err != nil {
+			t.Errorf("the leader has refused keep-alives, and ended the lease: %v", err)
+		}
+		c.Restart(2)
+	})
 }
