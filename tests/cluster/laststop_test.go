@@ -3,6 +3,8 @@ package cluster_test
 import (
 	"context"
 	"fmt"
+	"log/slog"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -13,6 +15,7 @@ import (
 	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/internal/testkit/membucket"
+	"github.com/replkv/replkv/internal/testkit/process"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
@@ -30,7 +33,11 @@ func TestLastVotersStopBesideSteadyWrites(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := &farBucket{delay: 300 * time.Millisecond}
-				c := NewCluster(t, layout.voters, manual, archivedTo(b), patient(time.Second))
+				var log process.Log
+				c := NewCluster(t, layout.voters, manual, patient(time.Second), WithConfig(func(_ int, cfg *replkv.Config) {
+					cfg.Archive.Bucket = b
+					cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+				}))
 				servers := fronts(t, c)
 				for range layout.nonvoters {
 					i := c.in.Add()
@@ -71,6 +78,9 @@ func TestLastVotersStopBesideSteadyWrites(t *testing.T) {
 					})
 				}
 				calls.Wait()
+				if n := strings.Count(log.String(), "peer reachable again"); n > 12 {
+					t.Errorf("the members have logged %d returns of a peer, want at most one for each pair", n)
+				}
 				got, err := cluster.RestoreArchive(t.Context(), archive.Source{Bucket: b})
 				if err != nil || acknowledged == 0 || got.Revision < acknowledged {
 					t.Errorf("restored revision %d with the error %v, want at least %d", got.Revision, err, acknowledged)

@@ -2,6 +2,7 @@ package membership
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/hashicorp/raft"
@@ -70,6 +71,9 @@ func (h *Handler) Forward(ctx context.Context, from transport.Identity, raw []by
 		}
 	}
 	a := h.cfg.Node.Submit(ctx, raw)
+	if errors.Is(a.Err, kv.ErrClosed) && h.cfg.Node.Sealed() { // the sender would take this member for unreachable
+		return nil, 0, wrap(kv.OutcomeOf(a.Err), fmt.Errorf("%w: the last leader is stopping", kv.ErrNoLeader))
+	}
 	if a.Err != nil {
 		return nil, 0, a.Err
 	}
