@@ -32,6 +32,9 @@ type WriteCondition interface {
 	DeleteOption
 }
 
+// Pass the structs below on whole. Where they must become a request or a command, the tests in
+// optionpaths_test.go notice a field that is left out.
+
 // ReadOptions holds the combined options of a Get. It is exported for implementations of KV.
 type ReadOptions struct {
 	Local    bool     // read this member's own state without waiting

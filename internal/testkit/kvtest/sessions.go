@@ -123,10 +123,11 @@ func (f *Fake) once(b *session.RemoteBatch) ([]session.RemoteResult, error) {
 	return slices.Clone(done.results), nil
 }
 
-// allOf sets all options of a Set at once.
-type allOf kv.SetOptions
+// SetWith sets all options of a Set at once.
+type SetWith kv.SetOptions
 
-func (o allOf) ApplySet(to *kv.SetOptions) { *to = kv.SetOptions(o) }
+// ApplySet implements kv.SetOption.
+func (o SetWith) ApplySet(to *kv.SetOptions) { *to = kv.SetOptions(o) }
 
 func same(a, b session.RemoteWrite) bool {
 	a.Set.Prev, b.Set.Prev = nil, nil
@@ -140,12 +141,12 @@ func (f *Fake) write(ctx context.Context, w *session.RemoteWrite) (r session.Rem
 	case w.Refused != nil:
 		r.Err = fail(w.Name(), w.Refused)
 	case w.Kind == command.Set:
-		r.Revision, r.Err = f.Set(ctx, w.Key, w.Value, allOf(w.Set))
+		r.Revision, r.Err = f.Set(ctx, w.Key, w.Value, SetWith(w.Set))
 		if w.Set.Prev != nil && w.Set.Prev.Key != "" {
 			r.Prev = []kv.Item{*w.Set.Prev}
 		}
 	case w.Kind == command.Add:
-		r.Sum, r.Err = f.Add(ctx, w.Key, w.Delta, allOf(w.Set))
+		r.Sum, r.Err = f.Add(ctx, w.Key, w.Delta, SetWith(w.Set))
 	case w.Kind == command.Txn:
 		r.Txn, r.Err = f.Txn(ctx, w.Txn)
 		r.Revision = r.Txn.Revision
