@@ -31,7 +31,7 @@
 //
 // See [DB.Get], [DB.Set], [DB.Delete], [DB.Scan] and [List], and [DB.Add] for counters. A write that has returned
 // nil is on the disks of a majority, and every later read sees it. If a write fails, [OutcomeOf] reports whether it took effect.
-// Every call returns when its context is done.
+// Reads and writes return when their context is done, even if the disk hangs.
 //
 // # Transactions
 //

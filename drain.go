@@ -42,7 +42,7 @@ const shutdownWithLimit = 25 * time.Second
 // the handlers of such a server have finished, and takes about 8 s.
 //
 // A second call waits for the first, and also returns its error. If its own ctx is done earlier, it
-// closes the store at once.
+// stops waiting and closes the store. As in Shutdown, ctx does not limit the wait for the disk.
 //
 // gRPC cannot stop the calls of [grpc.Server.ServeHTTP] gracefully, and cancels them.
 func (db *DB) ShutdownWith(ctx context.Context, srv *grpc.Server) error {

@@ -13,6 +13,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/store/disk"
@@ -121,4 +123,51 @@ func TestReopenAfterStall(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// TestShutdownOnHangingDisk checks that the error matches that of the context, whichever step meets the disk.
+func TestShutdownOnHangingDisk(t *testing.T) {
+	stops := map[string]func(context.Context, *replkv.DB) error{
+		"Shutdown":     func(ctx context.Context, db *replkv.DB) error { return db.Shutdown(ctx) },
+		"ShutdownWith": func(ctx context.Context, db *replkv.DB) error { return db.ShutdownWith(ctx, grpc.NewServer()) },
+	}
+	for _, tt := range []struct {
+		name    string
+		path    string // of the syncs that hang
+		lease   bool
+		writing bool
+	}{
+		{name: "state", path: ".sst"},
+		{name: "log with a lease to record", path: "/log/", lease: true},
+		{name: "log with a write in progress", path: "/log/", writing: true},
+		{name: "everything", path: ""},
+	} {
+		for name, stop := range stops {
+			t.Run(tt.name+"/"+name, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					fs := faultfs.New(disk.NewMem())
+					db := openAlone(t, fs, replkv.Config{})
+					_, err := db.Set(t.Context(), "a", nil)
+					noErrors(t, err)
+					if tt.lease {
+						_, err = db.Grant(t.Context(), time.Hour)
+						noErrors(t, err)
+						time.Sleep(10 * time.Second)
+					}
+					hang := faultfs.NewHang(faultfs.Of(faultfs.Syncs, tt.path))
+					defer hang.Release()
+					fs.SetFault(hang.Fault)
+					if tt.writing {
+						go db.Set(t.Context(), "b", nil)
+						<-hang.Reached()
+					}
+					ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+					defer cancel()
+					if err := stop(ctx, db); !errors.Is(err, context.DeadlineExceeded) {
+						t.Errorf("got %v, want an error that matches %v", err, context.DeadlineExceeded)
+					}
+				})
+			})
+		}
+	}
 }
