@@ -35,6 +35,8 @@ type txnRun struct {
 	whole   *kv.Txn      // the outermost transaction
 	changed *changedKeys // nil until needed
 	onLong  func() error // called each time it has found longReadKeys more keys; nil in Apply
+
+	named map[kv.LeaseID]bool // the leases in the steps of whole; nil until needed
 }
 
 var errLeasesFull = errors.New("there are too many leases")

@@ -225,3 +225,32 @@ func TestOldMemberCannotJoin(t *testing.T) {
 		c.upgrade(2)
 	})
 }
+
+// TestFormat5StaysUntilUpgrade checks that the previous format is no fault, so that members can go
+// back for as long as their owner likes.
+func TestFormat5StaysUntilUpgrade(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := assemble(t, 3)
+		release := command.Format5
+		c.in.Edges = func(_ int, e *hook.Edges) { e.NewestFormat = release }
+		for i := range 3 {
+			c.Restart(i)
+		}
+		c.WaitReady()
+		for _, release = range []replkv.Format{command.NewestFormat, command.Format5, command.NewestFormat} {
+			for i := range 3 {
+				c.Stop(i)
+				c.Restart(i)
+				c.WaitReady()
+			}
+			c.wantFormat(command.Format5)
+			for i := range 3 {
+				if h := c.DB(i).Status().Health; h.State != replkv.Healthy || h.Advice != "" {
+					t.Errorf("member %d knows format %d, and reports %+v", i, release, h)
+				}
+			}
+		}
+		noErrors(t, c.DB(0).Upgrade(t.Context()))
+		c.wantFormat(command.NewestFormat)
+	})
+}

@@ -74,7 +74,7 @@ func (r *run) write(call func() error, ops ...replkv.Op) {
 	}
 	called := time.Now()
 	r.check(call())
-	r.expect(r.plan(called, ops))
+	r.expect(r.plan(r.format, called, ops))
 }
 
 func (r *run) put(op replkv.Op) {

@@ -1,4 +1,4 @@
-// Package expiry gives the same random calls to clusters of format 4, of format 5, and to clusters
+// Package expiry gives the same random calls to clusters of the formats 4 to 6, and to clusters
 // that are upgraded halfway. It compares their keys, leases and events with one model, through
 // crashes, snapshots and restores, in virtual time.
 //

@@ -24,7 +24,7 @@ const (
 )
 
 // TestOneUpgrade is the quick tier's sample.
-func TestOneUpgrade(t *testing.T) { play(t, 0, command.Format4, command.Format5) }
+func TestOneUpgrade(t *testing.T) { play(t, 0, command.Format4, command.NewestFormat) }
 
 func TestSeeds(t *testing.T) {
 	sweep.Heavy(t)
@@ -35,9 +35,9 @@ func TestSeeds(t *testing.T) {
 		}
 	}
 	for seed := first; seed < first+count; seed++ {
-		formats := [][2]replkv.Format{{4, 4}, {5, 5}, {4, 5}}
+		formats := [][2]replkv.Format{{4, 4}, {5, 5}, {6, 6}, {4, 5}}
 		if seed%3 == 0 {
-			formats = append(formats, [2]replkv.Format{3, 5})
+			formats = append(formats, [2]replkv.Format{3, 6})
 		}
 		for _, f := range formats {
 			t.Run(fmt.Sprintf("seed %d, format %d to %d", seed, f[0], f[1]), func(t *testing.T) {

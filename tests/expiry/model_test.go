@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/codec/command"
 )
 
 // model is what a store of any format must contain.
@@ -65,17 +66,21 @@ type effects map[string]*item
 
 // plan returns the effects of a transaction's steps, and creates or renews their leases. Each step
 // sees the state before the transaction.
-func (m *model) plan(called time.Time, ops []replkv.Op) effects {
+func (m *model) plan(format replkv.Format, called time.Time, ops []replkv.Op) effects {
 	out := effects{}
+	named := map[replkv.LeaseID]bool{}
+	for _, op := range ops {
+		named[op.Lease] = format >= command.Format6
+	}
 	for _, op := range ops {
 		key, _ := op.Range.Single()
 		switch op.Kind {
 		case replkv.OpSet:
-			out[key] = &item{string(op.Value), m.leaseAfter(key, op, called)}
+			out[key] = &item{string(op.Value), m.leaseAfter(key, op, named, called)}
 		case replkv.OpAdd:
 			n, _ := strconv.ParseInt(m.items[key].value, 10, 64) // a missing key counts as 0
 			op.KeepLease = true
-			out[key] = &item{fmt.Sprint(n + op.Delta), m.leaseAfter(key, op, called)}
+			out[key] = &item{fmt.Sprint(n + op.Delta), m.leaseAfter(key, op, named, called)}
 		case replkv.OpDelete:
 			for key := range m.items {
 				if op.Range.Contains(key) {
@@ -87,14 +92,15 @@ func (m *model) plan(called time.Time, ops []replkv.Op) effects {
 	return out
 }
 
-func (m *model) leaseAfter(key string, op replkv.Op, called time.Time) *lease {
+// leaseAfter returns the lease of a key after op. A TTL does not renew the leases in named.
+func (m *model) leaseAfter(key string, op replkv.Op, named map[replkv.LeaseID]bool, called time.Time) *lease {
 	before, exists := m.items[key]
 	switch l := before.lease; {
 	case op.KeepLease && exists:
 		return l
 	case op.TTL == 0:
 		return m.byID[op.Lease]
-	case l != nil && !l.granted && len(l.keys) == 1 && !strings.HasPrefix(key, records): // a record shares with its index row
+	case l != nil && !l.granted && len(l.keys) == 1 && !named[l.id] && !strings.HasPrefix(key, records): // a record shares with its index row
 		l.ttl = op.TTL
 		l.renew(called)
 		return l

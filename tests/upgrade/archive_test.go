@@ -14,6 +14,7 @@ import (
 
 func TestDowntimeWithAnArchiveOfV060(t *testing.T) { countDowntime(t, v060) }
 func TestDowntimeWithAnArchiveOfV070(t *testing.T) { countDowntime(t, v070) }
+func TestDowntimeWithAnArchiveOfV080(t *testing.T) { countDowntime(t, v080) }
 
 // countDowntime passes one archive between single stores without a disk, from an earlier release
 // to this one and back.
@@ -45,16 +46,20 @@ func countDowntime(t *testing.T, commit string) {
 	}
 }
 
-// TestShortRunsBesideV070 lets the releases take turns at a job without a disk. Each run must find
-// the writes of all runs before it, also once their timelines are old enough to be pruned.
-func TestShortRunsBesideV070(t *testing.T) {
+func TestShortRunsBesideV070(t *testing.T) { takeTurns(t, v070) }
+func TestShortRunsBesideV080(t *testing.T) { takeTurns(t, v080) }
+
+// takeTurns lets two releases take turns at a job without a disk. Each run must find the writes of
+// all runs before it, also once their timelines are old enough to be pruned. The earlier release
+// begins, so that the store has its format.
+func takeTurns(t *testing.T, commit string) {
 	const retention = time.Minute // the least that is allowed
-	op := newOperator(t, v070)
-	old := buildProgram(t, "shortrun", v070)
+	op := newOperator(t, commit)
+	old := buildProgram(t, "shortrun", commit)
 	next := buildProgram(t, "shortrun", checkout)
 	turns := map[string][]string{ // by archive
 		t.TempDir(): slices.Repeat([]string{old, next}, 10),
-		t.TempDir(): slices.Repeat([]string{next, next, next, old, old}, 4),
+		t.TempDir(): slices.Repeat([]string{old, next, next, next, old}, 4),
 	}
 	for round, pause := range []time.Duration{0, retention} {
 		time.Sleep(pause)

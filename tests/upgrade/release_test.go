@@ -26,6 +26,9 @@ const v060 = "44441d6e"
 // v070 is the commit of v0.7.0, which has format 5 too.
 const v070 = "4cd1613c"
 
+// v080 is the commit of v0.8.0, the last release with format 5.
+const v080 = "595b029b"
+
 // release contains the paths of a release's programs.
 type release struct{ replkv, load string }
 

@@ -24,10 +24,11 @@ func TestServiceLivesThroughUpgrade(t *testing.T) {
 	t.Run("v0.5.0", func(t *testing.T) { liveThroughUpgrade(t, v050, 4) })
 	t.Run("v0.6.0", func(t *testing.T) { liveThroughUpgrade(t, v060, 5) })
 	t.Run("v0.7.0", func(t *testing.T) { liveThroughUpgrade(t, v070, 5) })
+	t.Run("v0.8.0", func(t *testing.T) { liveThroughUpgrade(t, v080, 5) })
 }
 
-// liveThroughUpgrade starts from a release with the given format. If that is the newest format, the
-// release must also take over all that this one has written.
+// liveThroughUpgrade starts from a release with the given format. If that is format 5, the release
+// must also take over all that this one has written before the format is raised.
 func liveThroughUpgrade(t *testing.T, commit string, format uint32) {
 	const newest = uint32(command.NewestFormat)
 	op := newOperator(t, commit)
@@ -46,13 +47,20 @@ func liveThroughUpgrade(t *testing.T, commit string, format uint32) {
 	}
 	c := s.Members[2]
 	s.replace(c, oldApp)
-	if format < newest {
-		s.refused("unknown to c", s.next, "upgrade", "-e", s.Members[0].Addr)
-	}
+	s.refused("unknown to c", s.next, "upgrade", "-e", s.Members[0].Addr)
 	s.command(s.next, "member", "lead", c.ID)
 	s.carryOn("went back with c, which leads")
 	s.replace(c, nextApp)
 	s.carryOn("rolled out again")
+
+	var restores []restore
+	if format >= uint32(command.Format5) {
+		restores = s.goBack(oldApp, format)
+		for _, m := range s.Members {
+			s.replace(m, nextApp)
+		}
+		s.carryOn("rolled out after all had gone back")
+	}
 
 	s.awaitFormat(format)
 	unraised := s.revision()
@@ -77,14 +85,11 @@ func liveThroughUpgrade(t *testing.T, commit string, format uint32) {
 	s.command(s.next, "member", "lead", wiped.ID) // so that keys expire by its copy of the leases
 	s.carryOn("made the wiped member the leader")
 
-	restores := []restore{
+	restores = append(restores, []restore{
 		{"archive-before", s.next, nextApp, format, moment{before, before}, []string{s.archive, "--at", before.Format(time.RFC3339Nano)}},
 		{"archive-after", s.next, nextApp, newest, moment{after, after}, []string{s.archive, "--at", after.Format(time.RFC3339Nano)}},
 		{"backup-with-old-release", s.old, oldApp, format, backedUp, []string{backup}},
-	}
-	if format == newest {
-		restores = append(restores, s.goBack(oldApp, format)...)
-	}
+	}...)
 	s.endTraffic()
 
 	restored := map[*site]kv.Revision{}

@@ -65,20 +65,21 @@ func TestBesideFormat2(t *testing.T) { raiseFormat(runBeside(t, format2)) }
 func TestBesideFormat3(t *testing.T) { raiseFormat(runBeside(t, format3)) }
 func TestBesideFormat4(t *testing.T) { raiseFormat(goBack(runBeside(t, format4))) }
 func TestBesideV050(t *testing.T)    { raiseFormat(goBack(runBeside(t, v050))) }
-func TestBesideV060(t *testing.T)    { keepFormat(runBeside(t, v060)) }
-func TestBesideV070(t *testing.T)    { keepFormat(runBeside(t, v070)) }
+func TestBesideV060(t *testing.T)    { raiseFormat(goBack(leadAgain(runBeside(t, v060)))) }
+func TestBesideV070(t *testing.T)    { raiseFormat(goBack(leadAgain(runBeside(t, v070)))) }
+func TestBesideV080(t *testing.T)    { raiseFormat(goBack(leadAgain(runBeside(t, v080)))) }
 
-// keepFormat is for a release with the newest format, to which a member can go back at any time.
-func keepFormat(op *operator) {
+// leadAgain lets the last member run this release, and then lead with the earlier one again.
+func leadAgain(op *operator) *operator {
 	c := op.members[2]
 	op.restart(c, op.next)
 	op.token.check()
+	op.until(healthy, op.next, "check") // the older format is no fault
 	op.restart(c, op.old)
 	op.lead(c)
 	op.until("member c: passed", op.old, "scrub", "c")
 	op.token.check()
-	op.checkLoads()
-	op.token.expire()
+	return op
 }
 
 // goBack returns the last member to the earlier release after all have run this one, which must not

@@ -19,8 +19,10 @@ const (
 	Format4 kv.Format = 4
 	// Format5 keeps the leases of keys with a TTL on disk, without a limit.
 	Format5 kv.Format = 5
+	// Format6 keeps a TTL from changing a lease that a step of the same transaction names.
+	Format6 kv.Format = 6
 
-	NewestFormat = Format5
+	NewestFormat = Format6
 )
 
 // The number and total size of the keys that a lease may have in format 2. One deletion has the

@@ -24,6 +24,9 @@ type Model struct {
 	Own       map[kv.LeaseID]Own  // the leases that belong to keys with a TTL
 	LeaseKeys int                 // maximum number of keys per lease; 0 means no limit
 	Session   []byte              // of the writer, from format 4 on; the IDs of own leases depend on it
+	Format6   bool                // a TTL does not renew a lease that its transaction names
+
+	named map[kv.LeaseID]bool // by the steps of the running transaction
 }
 
 // Own is a lease that was created by a Set with a TTL. It ends when it has no keys left.
@@ -96,7 +99,7 @@ func (m *Model) LeaseOf(key string, rev kv.Revision, lease kv.LeaseID, keep bool
 	}
 	before := *m
 	before.Rev = rev - 1
-	if lease = it.Lease; m.Own[lease].TTL == 0 || len(before.On(lease)) != 1 {
+	if lease = it.Lease; m.Own[lease].TTL == 0 || len(before.On(lease)) != 1 || m.named[lease] {
 		lease = kv.LeaseID(rev)<<20 + kv.LeaseID(len(m.Order[rev]))
 		if m.Session != nil {
 			sum := sha256.Sum256(binary.BigEndian.AppendUint64(slices.Clone(m.Session), uint64(rev)))
@@ -142,6 +145,11 @@ func (m *Model) Revoke(lease kv.LeaseID) (removed int) {
 // or has too many keys (ErrTooLarge), or if an add fails. The model has no other limits.
 func (m *Model) Txn(t *kv.Txn) (kv.TxnResult, error) {
 	defer m.Tidy()
+	if m.Format6 {
+		m.named = map[kv.LeaseID]bool{}
+		defer clear(m.named)
+		m.noteNamed(t)
+	}
 	own := maps.Clone(m.Own)
 	m.Rev++
 	r := run{m: m, hung: map[kv.LeaseID]map[string]bool{}}
@@ -164,6 +172,15 @@ func (m *Model) Txn(t *kv.Txn) (kv.TxnResult, error) {
 	}
 	res.Revision = m.Rev
 	return res, err
+}
+
+func (m *Model) noteNamed(t *kv.Txn) {
+	for _, op := range slices.Concat(t.Then, t.Else) {
+		m.named[op.Lease] = true
+		if op.Kind == kv.OpTxn {
+			m.noteNamed(op.Txn)
+		}
+	}
 }
 
 // run is a transaction that is being executed.

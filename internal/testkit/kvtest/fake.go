@@ -53,6 +53,7 @@ type Fake struct {
 func NewFake() *Fake {
 	data := kvmodel.New()
 	data.LeaseKeys = MaxLeaseKeys
+	data.Format6 = true
 	return &Fake{data: data, leases: map[kv.LeaseID]*fakeLease{}, changed: make(chan struct{}), calls: map[string]int{}, Sessions: NewSessions(),
 		table: 1, members: []kv.Member{{ID: FakeID, Addr: FakeAddr}}}
 }

@@ -26,6 +26,7 @@ func RunLessor(t *testing.T, open func(t *testing.T) Leased) {
 		"Attach":      attach,
 		"KeepLease":   keepLease,
 		"TTL":         ttls,
+		"Rotate":      rotates,
 		"Add":         addLeases,
 		"Revoke":      revokes,
 		"Expires":     expires,
@@ -243,6 +244,33 @@ func ttls(t *testing.T, s Leased) {
 	put.TTL = 1
 	_, err = s.Txn(ctx, kv.Txn{Then: []kv.Op{put}})
 	want(t, err, kv.ErrInvalidArgument)
+}
+
+// rotates passes a key's lease on to another key, and gives the first a new TTL in the same Update.
+// The new key sorts before or after the old one.
+func rotates(t *testing.T, s Leased) {
+	ctx := t.Context()
+	for _, next := range []string{"a", "z"} {
+		if _, err := s.Set(ctx, "old", nil, kv.TTL(forever)); err != nil {
+			t.Fatal(err)
+		}
+		_, err := s.Update(ctx, func(tx *kv.Tx) error {
+			old, err := tx.Get("old")
+			return errors.Join(err, tx.Set(next, nil, kv.WithLease(old.Lease)), tx.Set("old", nil, kv.TTL(2*forever)))
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for key, ttl := range map[string]time.Duration{next: forever, "old": 2 * forever} {
+			it, err := s.Get(ctx, key)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if info, err := s.TimeToLive(ctx, it.Lease, kv.WithKeys()); err != nil || info.TTL != ttl || !slices.Equal(info.Keys, []string{key}) {
+				t.Errorf("the lease of %q is %+v, %v; want only that key, and a TTL of %v", key, info, err, ttl)
+			}
+		}
+	}
 }
 
 func revokes(t *testing.T, s Leased) {
