@@ -101,7 +101,7 @@ var (
 	interfaces = partSearch{
 		wants: func(t reflect.Type) bool { return t.Kind() == reflect.Interface && t.NumMethod() > 0 },
 		enters: func(t reflect.Type) bool { // JSON can decode anything into an empty interface
-			return t.Kind() != reflect.Interface && !reflect.PointerTo(t).Implements(jsonUnmarshaler)
+			return t.Kind() != reflect.Interface && !decodesJSON(t)
 		},
 	}
 )

@@ -2,7 +2,6 @@ package jsonvalue
 
 import (
 	"bytes"
-	"encoding"
 	"encoding/json"
 	"reflect"
 	"regexp"
@@ -102,11 +101,7 @@ func losesText(raw []byte, part reflect.Value) bool {
 		return false
 	}
 	failure, ok := part.Interface().(error)
-	if !ok {
-		return false
-	}
-	switch failure.(type) {
-	case json.Marshaler, encoding.TextMarshaler:
+	if !ok || marshalerOf(reflect.TypeOf(failure)) != noMarshaler || hasMarshalerTo(reflect.TypeOf(failure)) {
 		return false
 	}
 	own, err := json.Marshal(failure)

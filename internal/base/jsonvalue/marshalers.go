@@ -2,7 +2,6 @@ package jsonvalue
 
 import (
 	"bytes"
-	"encoding"
 	"encoding/json"
 	"fmt"
 	"iter"
@@ -98,8 +97,7 @@ func (s *skipped) needsMarshaler(depth int) bool {
 }
 
 func (s *skipped) hasUnmarshaler() bool {
-	p := reflect.PointerTo(s.value.Type())
-	return p.Implements(jsonUnmarshaler) || p.Implements(textUnmarshaler)
+	return decodesJSON(s.value.Type()) || decodesText(s.value.Type())
 }
 
 // harmless reports whether the part reads back at least as well with its marshaler as without it.
@@ -112,10 +110,9 @@ func (s *skipped) harmless() bool {
 }
 
 // alike reports whether two values are equal, or have the same encoding.
-func alike(a, b any) bool {
-	if reflect.DeepEqual(a, b) {
-		return true
-	}
+func alike(a, b any) bool { return reflect.DeepEqual(a, b) || sameEncoding(a, b) }
+
+func sameEncoding(a, b any) bool {
 	defer func() { _ = recover() }() // a marshaler may need a field that a decoded copy lacks
 	x, errA := json.Marshal(a)
 	y, errB := json.Marshal(b)
@@ -136,7 +133,7 @@ const maxSkipDepth = 10_000
 
 func (w *skipWalk) walk(v reflect.Value, inMap bool, depth int) {
 	depth++
-	if depth > maxSkipDepth || !maySkip(v.Type(), v.CanAddr()) {
+	if depth > maxSkipDepth || !maySkip(v.Type(), v.CanAddr()) || streamsItself(v) {
 		return
 	}
 	if !v.CanAddr() && skipsMarshaler(v.Type()) && v.CanInterface() {
@@ -146,6 +143,15 @@ func (w *skipWalk) walk(v reflect.Value, inMap bool, depth int) {
 		return
 	}
 	w.enter(v, inMap, depth)
+}
+
+// streamsItself reports whether MarshalJSONTo takes care of v. If that method leaves v to JSON
+// instead, a skipped marshaler shows in a different encoding through a pointer.
+func streamsItself(v reflect.Value) bool {
+	if !v.CanInterface() || !hasMarshalerTo(v.Type()) {
+		return false
+	}
+	return v.CanAddr() || sameEncoding(v.Interface(), pointerTo(v.Interface(), v.Type()).Interface())
 }
 
 // enter walks the elements or fields of v.
@@ -189,18 +195,6 @@ func omitted(f reflect.StructField, v reflect.Value) bool {
 	return (strings.Contains(tag, ",omitzero,") || (strings.Contains(tag, ",omitempty,") && v.Kind() != reflect.Struct && v.Kind() != reflect.Array)) && v.IsZero()
 }
 
-var (
-	jsonMarshaler, textMarshaler     = reflect.TypeFor[json.Marshaler](), reflect.TypeFor[encoding.TextMarshaler]()
-	jsonUnmarshaler, textUnmarshaler = reflect.TypeFor[json.Unmarshaler](), reflect.TypeFor[encoding.TextUnmarshaler]()
-)
-
-// skipsMarshaler reports whether JSON calls another marshaler for an addressable value of type t
-// than for any other.
-func skipsMarshaler(t reflect.Type) bool {
-	p := reflect.PointerTo(t)
-	return !t.Implements(jsonMarshaler) && (p.Implements(jsonMarshaler) || (p.Implements(textMarshaler) && !t.Implements(textMarshaler)))
-}
-
 // typeUse is a type, and whether its values are addressable.
 type typeUse struct {
 	t           reflect.Type
@@ -228,7 +222,7 @@ func (u typeUse) maySkip(seen map[typeUse]bool) bool {
 	switch t := u.t; {
 	case skipsMarshaler(t):
 		return !u.addressable
-	case t.Implements(jsonMarshaler), t.Implements(textMarshaler):
+	case marshalerOf(t) != noMarshaler:
 	case t.Kind() == reflect.Pointer, t.Kind() == reflect.Slice:
 		return typeUse{t.Elem(), true}.maySkip(seen)
 	case t.Kind() == reflect.Array:
