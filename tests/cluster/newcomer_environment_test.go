@@ -58,6 +58,9 @@ func TestNewcomerWithoutDataRefusesACopy(t *testing.T) {
 		"without the name server":           {noNameServer: true},
 		"through one member, and cut off":   {join: []string{"m1:1"}, cutOff: true},
 		"through one member, and restarted": {join: []string{"m1:1"}, restarts: true},
+		"one member, restarted, cut off":    {join: []string{"m1:1"}, restarts: true, cutOff: true},
+		"restarted without the name server": {restarts: true, noNameServer: true},
+		"one member, and all at once":       {join: []string{"m1:1"}, restarts: true, cutOff: true, noNameServer: true},
 		"with an Addr, restarted, cut off":  {join: []string{"m1:1", "m3:1"}, restarts: true, cutOff: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -91,6 +94,9 @@ func TestNewcomerWithoutDataRefusesACopy(t *testing.T) {
 					t.Fatalf("the newcomer has revision %d from the copy, want no data", rev)
 				}
 				c.kill(4, 5, 6)
+				if x.restarts && len(x.join) == 0 {
+					s.change(func() { s.down = false }) // it has no Addr, and needs the name to find one
+				}
 				c.Heal()
 				connect()
 				c.writes(0, "original")
@@ -151,4 +157,40 @@ func TestNewcomerWithoutDataAcceptsItsCluster(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestNewcomerKeepsAddressesUntilItHasData(t *testing.T) {
+	inProduction(t, func(t *testing.T, c *Cluster, s *nameServer) {
+		connect := joinWithoutData(c, s, "m1:1")
+		file := c.in.At(3).FS.PathJoin("data", "founders")
+		exists := func() bool {
+			_, err := c.in.At(3).FS.Stat(file)
+			return err == nil
+		}
+		for range 2 {
+			c.Crash(3)
+			c.Restart(3)
+			time.Sleep(silence)
+		}
+		if !exists() {
+			t.Fatal("the addresses are gone before the data has arrived")
+		}
+		connect()
+		c.wait("m3 to delete the addresses", func() bool { return !exists() })
+
+		// A power failure must not leave the member with neither.
+		c.Crash(3)
+		c.Partition([]int{0, 1, 2}, []int{3})
+		c.Restart(3)
+		if c.DB(3).Status().MembershipIndex == 0 {
+			t.Error("the member has deleted the addresses before its state had the members")
+		}
+
+		// An earlier release leaves the file behind.
+		c.Stop(3)
+		noErrors(t, disk.WriteFile(c.in.At(3).FS, file, []byte("outdated")))
+		c.Heal()
+		c.Restart(3)
+		c.wait("m3 to delete the outdated addresses", func() bool { return !exists() })
+	})
 }

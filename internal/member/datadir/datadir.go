@@ -127,7 +127,7 @@ const (
 	originName   = "origin"   // see Dir.Origin
 	reachName    = "reach"    // see Rebuilt.Reach
 	memoName     = "archived" // see Dir.ArchiveMemo
-	foundersName = "founders" // see Dir.FoundPromised
+	foundersName = "founders" // see addresses.go
 	// differsName is a file that exists while the state is known to differ from that of the other members.
 	differsName    = "differs"
 	provenanceName = "uncompared" // see provenance.go

@@ -31,7 +31,7 @@ func (d *Dir) FoundPromised(voters []kv.Member, bootstrap func(raft.Configuratio
 	c := d.cfg
 	first := firstConfiguration(voters)
 	lineage := d.Identity.Lineage()
-	if err := disk.WriteFile(c.FS, c.path(foundersName), raft.EncodeConfiguration(first)); err != nil {
+	if err := d.SaveAddresses(voters); err != nil {
 		return err
 	}
 	return d.foundAs(clusterHash("replkv promised cluster id v1", c.Token, voters, string(lineage[:])), first, true, bootstrap)
@@ -60,19 +60,12 @@ func (d *Dir) foundAs(cluster [16]byte, first raft.Configuration, settled bool, 
 	})
 }
 
-// maxFoundersBytes is far more than the largest cluster needs.
-const maxFoundersBytes = 1 << 20
-
 // founders returns the first configuration of the cluster that this directory founds.
 func (d *Dir) founders() (raft.Configuration, error) {
 	if d.Identity.Lineage() == [16]byte{} {
 		return firstConfiguration(d.cfg.First), nil
 	}
-	b, err := disk.ReadFile(d.cfg.FS, d.cfg.path(foundersName), maxFoundersBytes)
-	if err != nil {
-		return raft.Configuration{}, err
-	}
-	return DecodeConfiguration(b)
+	return d.readFounders()
 }
 
 // Abandon makes the next Open begin with an empty directory. The member must stop, and must have

@@ -86,6 +86,8 @@ type Group struct {
 
 	formatDueSince func() time.Time // returns when FormatDue first held
 
+	hasAddressFile atomic.Bool // the directory may have the file; see addresses.go
+
 	requiresAdd atomic.Pointer[func(context.Context) (bool, error)]
 	table       atomic.Pointer[kv.Membership] // the latest result of Configured
 	named       atomic.Bool                   // the identity has the state's lineage, or is about to
@@ -99,6 +101,7 @@ func New(cfg Config) *Group {
 	g.members, g.environment, g.gate = newMembers(g), newEnvironment(&cfg, g), &gate{g: g}
 	g.formatDueSince = sync.OnceValue(time.Now)
 	g.standing.now.Store(firstStanding(&cfg))
+	g.loadAddresses()
 	g.introduce()
 	return g
 }
@@ -202,6 +205,9 @@ func (g *Group) Configured() (kv.Membership, error) {
 // Applied is called after each apply.
 func (g *Group) Applied() {
 	g.noteRegistered()
+	if g.addressesObsolete() {
+		g.flush.Ask()
+	}
 	if !g.named.Load() && g.hasLineage() && !g.named.Swap(true) {
 		g.introduce()
 		g.flush.Ask()

@@ -112,6 +112,9 @@ func (s *discovery) adopt(from transport.Identity, resp *peerpb.JoinResponse) er
 		err = g.awaitAllVoters()
 	}
 	if err == nil {
+		err = g.saveAddresses(membersOf(resp.GetMembers()))
+	}
+	if err == nil {
 		err = g.cfg.Dir.Identity.Join(cluster, from.Lineage, resp.GetIndex())
 	}
 	if err != nil {
@@ -124,11 +127,8 @@ func (s *discovery) adopt(from transport.Identity, resp *peerpb.JoinResponse) er
 
 func (s *discovery) joined(from transport.Identity, resp *peerpb.JoinResponse) {
 	g := s.g
-	for _, m := range resp.GetMembers() {
-		if m.GetId() != g.cfg.ID {
-			g.peers.FoundAt(m.GetId(), m.GetAddr())
-		}
-	}
+	g.hasAddressFile.Store(true)
+	g.trustAddresses(membersOf(resp.GetMembers()))
 	g.introduce() // lets the members in, so their addresses must be known
 	g.cfg.Logger.Info("joined the cluster", "through", from.From, "members", len(resp.GetMembers()))
 }
@@ -159,7 +159,7 @@ func (s *discovery) rejoin(peers []autopilot.PeerInfo) {
 		}
 		switch {
 		case err == nil:
-			if err = g.gate.close(); err == nil {
+			if err = errors.Join(g.gate.close(), g.saveAddresses(membersOf(resp.GetMembers()))); err == nil {
 				err = g.cfg.Dir.Identity.Rejoin(s.incarnation, resp.GetIndex())
 			}
 			if err != nil {

@@ -133,7 +133,11 @@ func (g *Group) setOut(why error) {
 func (g *Group) flushMembers() {
 	g.flush.Run(g.cfg.Ctx, func() {
 		g.cfg.Failing.Retry(g.cfg.Ctx, "could not write the list of members to disk", func() error {
+			obsolete := g.addressesObsolete() // first, so that the flush covers the data that replaces them
 			_, err := g.cfg.Dir.Flush()
+			if err == nil && obsolete {
+				err = g.deleteAddresses()
+			}
 			return errors.Join(err, g.recordLineage())
 		})
 	})
