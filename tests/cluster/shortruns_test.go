@@ -10,25 +10,35 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/internal/testkit/membucket"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/internal/upkeep/catalog"
+	"github.com/replkv/replkv/store/disk"
 )
 
 // hourlyJob is a single store without a disk that writes one key in each run, and stops at once.
 type hourlyJob struct {
 	bucket    farBucket
 	retention time.Duration
+	format    replkv.Format // 0 for the newest
+	follows   string        // Archive.Timeline
 	runs      int64
+}
+
+func (j *hourlyJob) config(b archive.Bucket) replkv.Config {
+	cfg := withoutDisk(b)
+	cfg.Archive.Retention = j.retention
+	cfg.Archive.Timeline = j.follows
+	return hook.WithEdges(cfg, hook.Edges{FS: disk.NewMem(), NewestFormat: j.format})
 }
 
 // run fails the test if a write of an earlier run is lost. It returns the numbers of requests
 // during Open, and from then until Close has returned.
 func (j *hourlyJob) run(t *testing.T) (opening, closing int64) {
 	t.Helper()
-	cfg := withoutDisk(&j.bucket)
-	cfg.Archive.Retention = j.retention
+	cfg := j.config(&j.bucket)
 	j.bucket.requests.Store(0)
 	j.runs++
 	db, err := replkv.Open(cfg)

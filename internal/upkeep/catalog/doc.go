@@ -33,7 +33,7 @@
 //   - It is a branch if it has data, and is neither continued nor retired. A restore needs exactly
 //     one branch, or the name of a timeline.
 //   - It is historical if it is continued, and no restore of the newest data needs its objects. All
-//     other timelines are current.
+//     other timelines are current, and so is a historical one that has grown since (growth.go).
 //   - Two timelines have concurrent writers ("rivals" in the API) if their clusters ran at the same
 //     time. Neither then counts as continuing the other.
 //

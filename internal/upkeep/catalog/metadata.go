@@ -18,6 +18,9 @@ import (
 // written concurrently, that a timeline is retired, and that a child timeline continues its parent.
 const concurrentSuffix, RetiredSuffix, ContinuedSuffix = ".rivals", ".retired", ".continued"
 
+// endSuffix ends the name of the marker that endMarkerName describes.
+const endSuffix = ".end"
+
 // MarkerContent is the body of every marker object. Only a marker's name matters, but some servers
 // refuse empty objects.
 var MarkerContent = []byte("\n")
@@ -47,13 +50,13 @@ type Metadata struct {
 	ConcurrentWriters map[TimelinePair]bool       // pairs of timelines that were written at the same time
 	Retired           map[string]bool             // timelines that an operator has given up
 	parents           map[string]string           // each timeline's parent, as far as the names of markers show it
+	parentEnds        map[string]uint64           // see Link.End; by child, as far as the names of markers show it
 	// Historical contains the timelines that a restored cluster has continued, according to a
 	// marker, and whose objects a restore of the newest data does not need. Their owner records are
 	// downloaded only on demand, so that the cost of a start does not grow with the number of
 	// earlier restores. Readers download all records if they find no plan. A marker does not count
-	// if the child is retired, or was written concurrently. A historical timeline that grows
-	// without a marker of concurrent writers is a branch only for "archive ls" and for restores of
-	// earlier points, and pruning leaves it alone.
+	// if the child is retired, or was written concurrently. A historical timeline that grows is a
+	// branch again (growth.go), and pruning leaves it alone.
 	Historical map[string]bool
 	current    []string // the result of CurrentTimelines
 
@@ -73,7 +76,7 @@ func SortByName(listed []archive.Object) {
 func ParseMetadata(listed []archive.Object) Metadata {
 	SortByName(listed)
 	meta := Metadata{Listed: listed, RecordObjects: make(map[string][]archive.Object, len(listed)/2), ConcurrentWriters: map[TimelinePair]bool{}, Retired: map[string]bool{},
-		parents: make(map[string]string, len(listed)/2), Historical: make(map[string]bool, len(listed)/2), Loaded: map[string]bool{}, NewestRecord: map[string]*OwnerRecord{}}
+		parents: make(map[string]string, len(listed)/2), parentEnds: map[string]uint64{}, Historical: make(map[string]bool, len(listed)/2), Loaded: map[string]bool{}, NewestRecord: map[string]*OwnerRecord{}}
 	for _, o := range listed {
 		suffix := path.Ext(o.Name)
 		stem := strings.TrimSuffix(strings.TrimPrefix(o.Name, MetadataDir), suffix)
@@ -84,17 +87,28 @@ func ParseMetadata(listed []archive.Object) Metadata {
 			meta.Retired[stem] = true
 		case ContinuedSuffix:
 			meta.parents[other] = one
+		case endSuffix:
+			meta.noteEnd(other)
 		case ".json":
 			meta.RecordObjects[one] = append(meta.RecordObjects[one], o)
 		}
 	}
 	for child, parent := range meta.parents {
-		if !meta.Retired[child] && !meta.ConcurrentWriters[PairOf(child, parent)] {
+		if meta.markerCounts(parent, child) {
 			meta.Historical[parent] = true
 		}
 	}
-	meta.current = meta.TimelinesWhere(func(name string) bool { return !meta.Historical[name] })
+	meta.findCurrent()
 	return meta
+}
+
+// markerCounts reports whether a marker which says that child continues parent makes parent historical.
+func (meta Metadata) markerCounts(parent, child string) bool {
+	return !meta.Retired[child] && !meta.ConcurrentWriters[PairOf(child, parent)]
+}
+
+func (meta *Metadata) findCurrent() {
+	meta.current = meta.TimelinesWhere(func(name string) bool { return !meta.Historical[name] })
 }
 
 // WithRecords returns a copy of the metadata that also has the downloaded owner records of further

@@ -98,8 +98,9 @@ func (meta Metadata) mayPrune(timeline string) bool {
 }
 
 // leaderMarkers is HistoricalMarkers for the leader of tip, which never marks tip's parent. The
-// parent's cluster may still be running, and a marker would hide its last uploads from the next
-// restore. The timelines that the parent needs stay unmarked too, so readers list them all at once.
+// parent's cluster may still be running, and a marker would hide its last uploads from the checks
+// every few seconds, and from restores of v0.8.0. The timelines that the parent needs stay unmarked
+// too, so readers list them all at once.
 func (c *Catalog) leaderMarkers(tip *TimelineObjects) []string {
 	p := PlanNewest(tip)
 	parent := c.Find(tip.Origin.Timeline)
@@ -125,6 +126,9 @@ func (c *Catalog) HistoricalMarkers(p *Plan) (markers []string) {
 				break
 			}
 			markers = append(markers, continuedMarkerName(parent.Name, child))
+			if !o.HasBranchPoint() { // so the child's names do not show what it continues
+				markers = append(markers, endMarkerName(parent.Name, child, parent.NewestObject().Index))
+			}
 		}
 		child = o.Timeline
 	}
@@ -256,7 +260,7 @@ func (meta Metadata) objectNamesOf(timeline string, newMarkers []string) (names 
 		names = append(names, o.Name)
 	}
 	names = slices.DeleteFunc(names, func(name string) bool {
-		return !strings.HasPrefix(name, MetadataDir+timeline+"_") || !strings.HasSuffix(name, ContinuedSuffix)
+		return !strings.HasPrefix(name, MetadataDir+timeline+"_") || (!strings.HasSuffix(name, ContinuedSuffix) && !strings.HasSuffix(name, endSuffix))
 	})
 	for _, c := range meta.Records {
 		if c.Timeline == timeline {

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -130,20 +131,82 @@ func TestMarkersHideNoBranch(t *testing.T) {
 	}
 }
 
-func TestRestoreListsManyTimelinesWithFewRequests(t *testing.T) {
-	b := new(membucket.Bucket)
-	drawRuns(t, b, 60)
-	for run := range 60 {
-		for i := 100; i < 130; i++ {
+// drawLongRuns is like drawRuns, but each run has a base backup and so many chunks.
+func drawLongRuns(t *testing.T, b *membucket.Bucket, last, chunks int) {
+	draw(t, b, noon, "r0: 1")
+	for run := 1; run <= last; run++ {
+		from := 1 + (run-1)*chunks
+		draw(t, b, noon, fmt.Sprintf("r%d<<r%d@%d: %d, r%d_r%d.continued", run, run-1, from, from+chunks/2, run-1, run))
+		for i := from + 1; i <= from+chunks; i++ {
 			put(t, b, fmt.Sprint("r", run), noon, fmt.Sprintf("%d-%d", i, i))
 		}
 	}
-	requests := 0
-	b.SetFaults(func(string, string) membucket.Fault {
-		requests++
+}
+
+// readNewest returns the branches that a restore of the newest data sees, and its numbers of requests by verb.
+func readNewest(t *testing.T, b *membucket.Bucket) (branches []string, requests map[string]int) {
+	t.Helper()
+	var mu sync.Mutex
+	requests = map[string]int{}
+	b.SetFaults(func(verb, _ string) membucket.Fault {
+		mu.Lock()
+		defer mu.Unlock()
+		requests[verb]++
 		return membucket.None
 	})
-	if _, err := readCatalog(t.Context(), &bucket{inner: b}, newestOnly); err != nil || requests > 8 {
-		t.Errorf("reading three pages of names has taken %d requests and returned %v, want at most 8 and nil", requests, err)
+	c, err := readCatalog(t.Context(), &bucket{inner: b}, newestOnly)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return slices.Sorted(slices.Values(branchNames(c))), requests
+}
+
+func TestRestoreListsManyTimelinesWithFewRequests(t *testing.T) {
+	b := new(membucket.Bucket)
+	drawLongRuns(t, b, 60, 30)
+	// Each skip of the listing costs a request, and another for the end of the skipped timeline.
+	if _, requests := readNewest(t, b); requests["list"] > 9 || requests["get"] > 1 {
+		t.Errorf("reading three pages of names has taken the requests %v, want at most 9 listings and one download", requests)
+	}
+}
+
+func TestGrownAncestorIsABranch(t *testing.T) {
+	const rest = ", t<<b@9: 10-11 11, a_b.continued, b_t.continued"
+	for drawing, want := range map[string]string{
+		"a: 1 2-3, b<<a@3: 4-9":                      "t",
+		"a: 1 2-3 4-4, b<<a@3: 4-9":                  "a t",
+		"a: 1 2-3 2-4, b<<a@3: 4-9":                  "a t",
+		"a: 1 2-3 4, b<<a@3: 4-9":                    "a t",
+		"a: 1 2-3 4?, b<<a@3: 4-9":                   "t", // an unverified base backup is no data
+		"a: 1 2-3 4-4, b<<a@3: 4-9, a.retired":       "t",
+		"a: 1 2-3, b<<a@3: 4-9 10-10":                "b t",
+		"a: 1 2-3 4-4, b<<a@3: 4-9 10-10":            "a b t",
+		"a: 1 2-3, b<<a@3: 6 7-9":                    "t", // b has a gap
+		"a: 1 2-3 4-4, b<<a@3: 6 7-9":                "a t",
+		"a: 1 2-3 4-6, b<<a@3: 6 7-9":                "a t",
+		"a: 1 2-3 4-4, b<<a@3: 6-9 7":                "a t", // b has been pruned
+		"a: 1 2-3, b<<a@3: 6 7-9, a_b_3.end":         "t",
+		"a: 1 2-3 4-4, b<<a@3: 6 7-9, a_b_3.end":     "a t",
+		"a: 1 2-3 4-4, b<<a@3: 6 7-9, a_b_three.end": "a t",
+	} {
+		if got := strings.Join(slices.Sorted(slices.Values(branchNames(drawn(t, drawing+rest, newestOnly)))), " "); got != want {
+			t.Errorf("%s: the branches are %q, want %q", drawing, got, want)
+		}
+	}
+}
+
+// The listing reads some timelines whole, skips the rest of others, and keeps only a part of most.
+func TestGrownAncestorIsFoundInAnyListing(t *testing.T) {
+	for _, size := range []struct{ runs, chunks int }{{45, 24}, {3, 150}} {
+		intact := new(membucket.Bucket)
+		drawLongRuns(t, intact, size.runs, size.chunks)
+		tip := fmt.Sprint("r", size.runs)
+		for run := range size.runs {
+			b, name, late := intact.Clone(), fmt.Sprint("r", run), 2+run*size.chunks
+			put(t, b, name, noon, fmt.Sprintf("%d-%d", late, late))
+			if got, _ := readNewest(t, b); !slices.Contains(got, name) || !slices.Contains(got, tip) || len(got) != 2 {
+				t.Errorf("%+v: the branches are %q, want %s and %s", size, got, name, tip)
+			}
+		}
 	}
 }

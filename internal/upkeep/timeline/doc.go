@@ -42,8 +42,9 @@
 //
 // # Restoring
 //
-// reader.go and listing.go list the bucket into a catalog. restore.go asks the catalog for a plan,
-// and replay.go carries the plan out. If an object is unusable, restore.go asks for another plan
-// without it. An [AutoRestorer] (autorestore.go) does the same for empty members, once the archive
-// shows that no other cluster is running (liveness.go).
+// reader.go and listing.go list the bucket into a catalog, and growth.go adds the historical
+// timelines that have grown. restore.go asks the catalog for a plan, and replay.go carries the plan
+// out. If an object is unusable, restore.go asks for another plan without it. An [AutoRestorer]
+// (autorestore.go) does the same for empty members, once the archive shows that no other cluster is
+// running (liveness.go).
 package timeline

@@ -24,7 +24,8 @@ const (
 // bucketListing has the objects of an archive, grouped by their top-level directory.
 type bucketListing struct {
 	objects       map[string][]archive.Object
-	skippedChunks bool // the chunks of some timelines were not listed
+	extents       extents // also of the objects that are left out of objects; empty for wholeArchive
+	skippedChunks bool    // the chunks of some timelines were not listed
 }
 
 // minChunksToSkip is how many chunks of a timeline a listing reads before it skips the rest. Fewer
@@ -39,6 +40,7 @@ const minObjectsBetweenSkips = 900
 // timelines, once the server has shown that it lists in sorted order.
 func (r *reader) listBucket(ctx context.Context, d listingScope) (l bucketListing, err error) {
 	l.objects = map[string][]archive.Object{}
+	l.extents = extents{}
 	previous := ""
 	listed := 0
 	nextSkip := sortedListingThreshold
@@ -59,11 +61,15 @@ func (r *reader) listBucket(ctx context.Context, d listingScope) (l bucketListin
 			if dir+"/" != livenessDir && !listedAgain {
 				l.objects[dir] = append(l.objects[dir], o)
 			}
+			if d == newestOnly {
+				l.extents.add(o)
+			}
 			if d == newestOnly && sorted && listed > nextSkip && chunks > minChunksToSkip {
 				// "z" sorts after all chunks, whose names continue with digits.
 				after = dir + catalog.ChunksDir + "z"
 				more = true
 				l.skippedChunks = true
+				l.extents.skipRest(dir)
 				previous = after
 				nextSkip = listed + minObjectsBetweenSkips
 				return errStopListing
@@ -82,6 +88,13 @@ func (r *reader) catalog(ctx context.Context, d listingScope) (*catalog.Catalog,
 		// List the owner records separately, so that finding their timelines does not depend on the
 		// server's order.
 		meta, err = r.listMetadata(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	grown, err := r.findGrown(ctx, meta, l.extents)
+	if err == nil {
+		meta, err = r.reveal(ctx, meta, grown)
 	}
 	if err != nil {
 		return nil, err
