@@ -10,7 +10,7 @@ func TestUpgradeCommand(t *testing.T) {
 	s := &script{t: t, dir: t.TempDir()}
 	s.endpoints = s.serve("--addr 127.0.0.1:0").addr
 	s.run(0, "upgrade", "the cluster has format 6")
-	s.run(0, "upgrade -o json", `{"format":5}`)
+	s.run(0, "upgrade -o json", `{"format":6}`)
 	s.run(0, "status", "format 6")
 }
 
