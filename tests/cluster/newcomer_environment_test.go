@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -97,6 +98,52 @@ func TestNewcomerWithoutDataRefusesACopy(t *testing.T) {
 				if x.restarts && len(x.join) == 0 {
 					s.change(func() { s.down = false }) // it has no Addr, and needs the name to find one
 				}
+				c.Heal()
+				connect()
+				c.writes(0, "original")
+				c.wait("m3 to catch up", func() bool { return c.DB(3).Status().Revision > 1 })
+				c.finds(3, "original")
+			})
+		})
+	}
+}
+
+// The copy has added a member, of which the newcomer has never heard, and that member leads.
+func TestNewcomerWithoutDataRefusesANewLeaderOfACopy(t *testing.T) {
+	sweep.Heavy(t)
+	for name, noNameServer := range map[string]bool{"with the name server": false, "without it": true} {
+		t.Run(name, func(t *testing.T) {
+			inProduction(t, func(t *testing.T, c *Cluster, s *nameServer) {
+				c.in.MayDiffer = true
+				connect := joinWithoutData(c, s, "m1:1")
+				c.Crash(3)
+				s.set(staging, cluster.Name, "m4:1", "m5:1", "m6:1")
+				for i := range 3 {
+					m := c.in.At(c.in.Add())
+					s.namespaces[4+i], m.Out = staging, true
+					if i < 2 {
+						m.ID, m.FS = c.in.At(i).ID, disk.Crash(c.in.At(i).FS, 0)
+					}
+				}
+				c.Partition([]int{0, 1, 2, 3}, []int{4, 5, 6})
+				for i := range 3 {
+					c.Restart(4 + i)
+				}
+				c.writes(4, "copy")
+				c.wait("m2 to leave the copy", func() bool {
+					_, err := c.DB(4).Remove(t.Context(), "m2")
+					return err == nil
+				})
+				c.wait("m6 to lead", func() bool { return c.DB(4).TransferLeadership(t.Context(), "m6") == nil })
+				s.change(func() { s.down = noNameServer })
+				c.Heal()
+				c.Partition([]int{0, 1, 2}, []int{3, 4, 5, 6})
+				c.Restart(3)
+				time.Sleep(2 * silence)
+				if st := c.DB(3).Status(); st.Revision > 1 || !strings.Contains(st.Health.Reason, "a peer that it cannot recognize") {
+					t.Fatalf("the newcomer has revision %d and reports %q, want no data, and the refusal", st.Revision, st.Health.Reason)
+				}
+				c.kill(4, 5, 6)
 				c.Heal()
 				connect()
 				c.writes(0, "original")

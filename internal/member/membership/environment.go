@@ -65,8 +65,9 @@ func newEnvironment(cfg *Config, cluster addressBook) *environment {
 
 // moveCheck is the check of a member at a new address.
 type moveCheck struct {
-	err   error
-	ended time.Time // zero while the check runs
+	err     error
+	ended   time.Time // zero while the check runs
+	refused bool      // err is the result of a check, and not only the wait for one
 }
 
 // mostNames limits the look-ups that one newcomer can cause, and mostMoves the checks that a member
@@ -203,10 +204,23 @@ func (e *environment) finishMove(ctx context.Context, id transport.Identity, how
 	})
 	e.mu.Lock()
 	c.err, c.ended = err, time.Now()
+	c.refused = err != nil
 	e.mu.Unlock()
 	if err == nil {
 		e.cluster.CheckPeer(id) // records the address, unless there is another reason against it
 	}
+}
+
+// refusal returns why one of the peers that have failed their latest check is refused, or "".
+func (e *environment) refusal() (why string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, c := range e.moves {
+		if c.refused {
+			why = max(why, c.err.Error())
+		}
+	}
+	return why
 }
 
 // check returns an error unless m is of this environment. names is called only if this member's own
@@ -263,7 +277,7 @@ func (e *environment) consult(ctx context.Context, m kv.Member, how autopilot.Ar
 		return members, false
 	}
 	// Without a name that this member shares with others, Join may list only members that are gone.
-	// Only an address that is known for m's ID then speaks against m.
+	// Only the addresses that this member knows then speak against m; see Group.arrival.
 	self := kv.Member{ID: e.id, Addr: e.cluster.Addr()}
 	shared := slices.ContainsFunc(own, func(l lookup) bool { return len(l.addrs) > 1 && slices.Contains(l.addrs, self.Addr) })
 	return []kv.Member{self}, how == autopilot.AddedByLeader && !e.findAddr && !shared

@@ -70,7 +70,9 @@ func (g *Group) arrival(id string, c store.Claim) (_ autopilot.ArrivalKind, isNe
 		return 0, false
 	}
 	if g.awaitsData() {
-		if _, known := g.Resolve(id); known {
+		// Any known address counts, because an unknown ID gets the benefit of the doubt. That is meant
+		// for members that must vote, and would let in the leader that a copy of the cluster has added.
+		if _, known := g.Resolve(id); known || (g.Joined() && len(g.peers.Addrs()) > 0) {
 			return autopilot.HasMoved, true
 		}
 		return autopilot.AddedByLeader, g.Joined()

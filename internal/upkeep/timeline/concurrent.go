@@ -21,8 +21,8 @@ import (
 // has grown since the previous listing.
 
 // firstFullScanDelay is how long a leader with RestoreEmpty waits before it first lists the whole
-// bucket, to find timelines that have lost their owner records, and historical ones that have
-// grown. It repeats that scan at every maxPruneInterval.
+// bucket, to find timelines that have lost their owner records. It repeats that scan at every
+// maxPruneInterval.
 const firstFullScanDelay = 10 * time.Minute
 
 // concurrentWriterDetector remembers what a leader has seen of the other timelines in the archive,
@@ -37,7 +37,6 @@ type concurrentWriterDetector struct {
 	nextIdleListing time.Time
 	idleInterval    time.Duration
 	nextFullScan    time.Time
-	grown           []catalog.Link // the historical timelines that the latest full scan has found to be branches
 }
 
 // watchConcurrentWriters periodically checks whether another cluster writes into the archive, until
@@ -59,16 +58,11 @@ func (w *concurrentWriterDetector) detect(ctx context.Context, own string) error
 	if err != nil {
 		return err
 	}
-	var unowned []string
-	if w.cfg.Archive.RestoreEmpty && !time.Now().Before(w.nextFullScan) {
-		if unowned, err = w.scanBucket(ctx, meta); err != nil {
-			return err
-		}
-	}
-	if meta, err = w.reader.reveal(ctx, meta, w.grown); err != nil {
+	others, err := w.timelinesToWatch(ctx, meta)
+	if err != nil {
 		return err
 	}
-	tips, err := w.listTimelines(ctx, meta, own, w.timelinesToWatch(meta, unowned))
+	tips, err := w.listTimelines(ctx, meta, own, others)
 	if err != nil {
 		return err
 	}
@@ -87,42 +81,31 @@ func (w *concurrentWriterDetector) detect(ctx context.Context, own string) error
 	return err
 }
 
-// scanBucket lists the whole bucket. It sets w.grown, and returns the timelines without an owner record.
-func (w *concurrentWriterDetector) scanBucket(ctx context.Context, meta catalog.Metadata) (unowned []string, _ error) {
-	found, seen := map[string]bool{}, extents{}
-	err := w.bucket.list(ctx, "", "", func(o archive.Object) error {
-		name, _, _ := strings.Cut(o.Name, "/")
-		if !found[name] && !meta.HasRecord(name) && strings.Count(o.Name, "/") > 1 {
-			found[name], unowned = true, append(unowned, name)
-		}
-		if meta.Historical[name] || meta.Historical[meta.OriginOf(name).Timeline] {
-			seen.add(o)
-		}
-		return nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	grown, err := w.reader.findGrown(ctx, meta, seen)
-	if err != nil {
-		return nil, err
-	}
-	w.grown = grown
-	w.nextFullScan = time.Now().Add(maxPruneInterval)
-	return unowned, nil
-}
-
 // timelinesToWatch returns the timelines that a restore would consider: those that are not
 // historical, including any that have data but no owner record.
-func (w *concurrentWriterDetector) timelinesToWatch(meta catalog.Metadata, unowned []string) []string {
+func (w *concurrentWriterDetector) timelinesToWatch(ctx context.Context, meta catalog.Metadata) ([]string, error) {
+	var unowned []string
 	for name, t := range w.timelines {
 		if t.NewestObject() != nil {
 			unowned = append(unowned, name)
 		}
 	}
+	if w.cfg.Archive.RestoreEmpty && !time.Now().Before(w.nextFullScan) {
+		found := map[string]bool{}
+		err := w.bucket.list(ctx, "", "", func(o archive.Object) error {
+			if name, _, _ := strings.Cut(o.Name, "/"); !found[name] && !meta.HasRecord(name) && strings.Count(o.Name, "/") > 1 {
+				found[name], unowned = true, append(unowned, name)
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+		w.nextFullScan = time.Now().Add(maxPruneInterval)
+	}
 	names := append(meta.CurrentTimelines(), slices.DeleteFunc(unowned, func(name string) bool { return meta.HasRecord(name) || meta.Historical[name] })...)
 	slices.Sort(names)
-	return slices.Compact(names)
+	return slices.Compact(names), nil
 }
 
 // listTimelines returns the objects of own and of the named timelines. To save requests, it reuses
