@@ -12,6 +12,7 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/internal/testkit/membucket"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/internal/upkeep/catalog"
@@ -27,12 +28,14 @@ type overlap struct {
 	timeline string // of the old process
 }
 
-func newOverlap(t *testing.T, format replkv.Format) *overlap {
+// newOverlap gives the successors the retention.
+func newOverlap(t *testing.T, format replkv.Format, retention time.Duration) *overlap {
 	o := &overlap{hourlyJob: &hourlyJob{bucket: farBucket{delay: 30 * time.Millisecond}, retention: 48 * time.Hour, format: format}}
 	for range catalog.BranchPointsBeforeBase - 1 { // so the first successor takes a base backup
 		o.run(t)
 	}
 	old := openSingle(t, o.config(&o.bucket))
+	o.retention = retention
 	setFor(t, old, "old", time.Hour)
 	time.Sleep(20 * time.Second)
 	noErrors(t, o.succeed(t, &o.bucket), o.succeed(t, &o.bucket))
@@ -72,7 +75,7 @@ func TestUploadAfterTwoSuccessorsIsAFork(t *testing.T) {
 	}{{command.NewestFormat, ""}, {command.Format3, ""}, {command.Format3, ".end"}} {
 		t.Run(fmt.Sprint(tt), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				o := newOverlap(t, tt.format)
+				o := newOverlap(t, tt.format, 48*time.Hour)
 				if tt.remove != "" {
 					for _, name := range o.after.Names(tt.remove) {
 						o.before.Write(name, nil)
@@ -106,37 +109,57 @@ func TestUploadAfterTwoSuccessorsIsAFork(t *testing.T) {
 	}
 }
 
-// A store that was running at the late upload must not call itself healthy, because its next start
-// would fail. Its pruning must keep the branch.
+// A store that was running at the late upload must not call itself healthy, because a restore would
+// fail. That stays so once pruning has deleted the timelines between it and the branch.
 func TestRunningStoreReportsAHiddenBranch(t *testing.T) {
 	sweep.Heavy(t)
-	synctest.Test(t, func(t *testing.T) {
-		o := newOverlap(t, command.NewestFormat)
-		cfg := o.config(o.before)
-		cfg.Archive.Retention = time.Minute
-		cfg.ElectionTimeout = 10 * time.Second
-		db := openSingle(t, cfg)
-		setFor(t, db, "running", time.Hour)
-		for _, name := range o.late {
-			o.before.Write(name, o.after.Read(name))
-		}
-		time.Sleep(11 * time.Minute)
-		if h := db.Status().Health; h.State != replkv.Degraded || !strings.Contains(h.Advice, "archive retire ARCHIVE "+o.timeline) {
-			t.Fatalf("the health is %+v, want the advice to retire %s", h, o.timeline)
-		}
-		noErrors(t, replkv.RetireTimelines(t.Context(), o.before, o.timeline))
-		time.Sleep(time.Minute)
-		if h := db.Status().Health; h.State != replkv.Healthy {
-			t.Errorf("after the branch has been retired, the health is %+v", h)
-		}
-	})
+	for _, restoresEmpty := range []bool{true, false} {
+		t.Run(fmt.Sprint("RestoreEmpty ", restoresEmpty), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				o := newOverlap(t, command.NewestFormat, 20*time.Minute)
+				cfg := o.config(o.before)
+				cfg.ElectionTimeout = 10 * time.Second
+				cfg.Archive.RestoreEmpty = restoresEmpty
+				if !restoresEmpty {
+					_, err := replkv.RestoreArchive(t.Context(), cfg, archive.Source{Bucket: o.before})
+					noErrors(t, err)
+				}
+				db := openSingle(t, cfg)
+				setFor(t, db, "running", time.Hour)
+				for _, name := range o.late {
+					o.before.Write(name, o.after.Read(name))
+				}
+				for _, minutes := range []int{11, 90} {
+					for range minutes {
+						setFor(t, db, "running", time.Hour)
+						time.Sleep(time.Minute)
+					}
+					if h := db.Status().Health; h.State != replkv.Degraded || !strings.Contains(h.Advice, "archive retire ARCHIVE "+o.timeline) {
+						t.Fatalf("after %d minutes, the health is %+v, want the advice to retire %s", minutes, h, o.timeline)
+					}
+					if _, err := replkv.RestoreArchive(t.Context(), cluster.InMemory(), archive.Source{Bucket: o.before}); !errors.Is(err, archive.ErrFork) {
+						t.Fatalf("after %d minutes, a restore returns %v, want ErrFork", minutes, err)
+					}
+				}
+				timelines, err := replkv.ListArchive(t.Context(), o.before)
+				if want := int(o.runs) + 2; err != nil || len(timelines) != want { // the earlier runs, the branch and this store
+					t.Errorf("%d timelines are left (%v), want pruning to have deleted both successors, and to leave %d", len(timelines), err, want)
+				}
+				noErrors(t, replkv.RetireTimelines(t.Context(), o.before, o.timeline))
+				time.Sleep(time.Minute)
+				if h := db.Status().Health; h.State != replkv.Healthy {
+					t.Errorf("after the branch has been retired, the health is %+v", h)
+				}
+			})
+		})
+	}
 }
 
 // Runs that are told which timeline to follow start although there is a branch. Their pruning must keep it.
 func TestHiddenBranchStaysRestorable(t *testing.T) {
 	const laterRuns = 20
 	synctest.Test(t, func(t *testing.T) {
-		o := newOverlap(t, command.NewestFormat)
+		o := newOverlap(t, command.NewestFormat, 48*time.Hour)
 		timelines, err := replkv.ListArchive(t.Context(), o.after)
 		noErrors(t, err)
 		i := slices.IndexFunc(timelines, func(l archive.Timeline) bool { return !l.Continued && l.Name != o.timeline })
@@ -155,6 +178,9 @@ func TestHiddenBranchStaysRestorable(t *testing.T) {
 		}
 		cfg := withoutDisk(nil)
 		cfg.Archive = archive.Config{}
+		if _, err := replkv.RestoreArchive(t.Context(), cfg, archive.Source{Bucket: o.after}); !errors.Is(err, archive.ErrFork) {
+			t.Fatalf("a restore that names no timeline returns %v, want ErrFork", err)
+		}
 		if _, err := replkv.RestoreArchive(t.Context(), cfg, archive.Source{Bucket: o.after, Timeline: o.timeline}); err != nil {
 			t.Fatal(err)
 		}
@@ -176,7 +202,8 @@ func TestStartDoesNotSlowDownWithRuns(t *testing.T) {
 					opening, _ := j.run(t)
 					requests = append(requests, opening)
 				}
-				if early, late := slices.Max(requests[5:15]), slices.Max(requests[15:]); late > early {
+				const background = 4 // the first uploads may begin before Open has returned
+				if early, late := slices.Max(requests[5:15]), slices.Max(requests[15:]); late > early+background {
 					t.Errorf("Open has taken up to %d requests at first, and up to %d later: %v", early, late, requests)
 				}
 				if ends, links := j.bucket.Names(".end"), j.bucket.Names(catalog.ContinuedSuffix); len(ends) > len(links) || len(links) > 110 {

@@ -55,8 +55,8 @@ type Link struct {
 //
 // A child with a branch point begins with the chunk that follows it. Any other child begins with a
 // base backup, and has a marker with its parent's end. If a child has lost its first chunks, its
-// names give an End that is too high. That hides growth only if the parent has stopped growing at
-// just that index.
+// names give an End that is too high. That hides growth only if it happens to lie between the
+// parent's last change of a key and its last entry.
 func (meta Metadata) Links(extents map[string]Extent) (links []Link) {
 	for _, child := range slices.Sorted(maps.Keys(meta.parents)) {
 		parent := meta.parents[child]

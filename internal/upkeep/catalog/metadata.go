@@ -51,11 +51,12 @@ type Metadata struct {
 	Retired           map[string]bool             // timelines that an operator has given up
 	parents           map[string]string           // each timeline's parent, as far as the names of markers show it
 	parentEnds        map[string]uint64           // see Link.End; by child, as far as the names of markers show it
+	deletedChildren   []string                    // see forgetDeletedChildren
 	// Historical contains the timelines that a restored cluster has continued, according to a
 	// marker, and whose objects a restore of the newest data does not need. Their owner records are
 	// downloaded only on demand, so that the cost of a start does not grow with the number of
 	// earlier restores. Readers download all records if they find no plan. A marker does not count
-	// if the child is retired, or was written concurrently. A historical timeline that grows is a
+	// if the child is retired or deleted, or was written concurrently. A historical timeline that grows is a
 	// branch again (growth.go), and pruning leaves it alone.
 	Historical map[string]bool
 	current    []string // the result of CurrentTimelines
@@ -74,6 +75,19 @@ func SortByName(listed []archive.Object) {
 // ParseMetadata interprets the object names in a listing of MetadataDir. The result has no
 // downloaded owner records yet.
 func ParseMetadata(listed []archive.Object) Metadata {
+	return parseMetadata(listed, func(string) bool { return false })
+}
+
+// WithData is ParseMetadata for a caller that also knows which timelines have data. It keeps the
+// markers of children that have only lost their owner records. No record may have been downloaded.
+func (meta Metadata) WithData(hasData func(timeline string) bool) Metadata {
+	if !slices.ContainsFunc(meta.deletedChildren, hasData) {
+		return meta
+	}
+	return parseMetadata(meta.Listed, hasData)
+}
+
+func parseMetadata(listed []archive.Object, hasData func(timeline string) bool) Metadata {
 	SortByName(listed)
 	meta := Metadata{Listed: listed, RecordObjects: make(map[string][]archive.Object, len(listed)/2), ConcurrentWriters: map[TimelinePair]bool{}, Retired: map[string]bool{},
 		parents: make(map[string]string, len(listed)/2), parentEnds: map[string]uint64{}, Historical: make(map[string]bool, len(listed)/2), Loaded: map[string]bool{}, NewestRecord: map[string]*OwnerRecord{}}
@@ -93,6 +107,7 @@ func ParseMetadata(listed []archive.Object) Metadata {
 			meta.RecordObjects[one] = append(meta.RecordObjects[one], o)
 		}
 	}
+	meta.forgetDeletedChildren(hasData)
 	for child, parent := range meta.parents {
 		if meta.markerCounts(parent, child) {
 			meta.Historical[parent] = true
@@ -100,6 +115,22 @@ func ParseMetadata(listed []archive.Object) Metadata {
 	}
 	meta.findCurrent()
 	return meta
+}
+
+// forgetDeletedChildren drops the markers of children that pruning has deleted. Pruning deletes or
+// retires a continued parent before its child. So a parent that is left has grown, and nothing but
+// the child's absence shows that any longer.
+func (meta *Metadata) forgetDeletedChildren(hasData func(timeline string) bool) {
+	isParent := make(map[string]bool, len(meta.parents))
+	for _, parent := range meta.parents {
+		isParent[parent] = true
+	}
+	for child, parent := range meta.parents {
+		if !meta.HasRecord(child) && !isParent[child] && !meta.Retired[parent] && !hasData(child) {
+			delete(meta.parents, child)
+			meta.deletedChildren = append(meta.deletedChildren, child)
+		}
+	}
 }
 
 // markerCounts reports whether a marker which says that child continues parent makes parent historical.

@@ -195,6 +195,34 @@ func TestGrownAncestorIsABranch(t *testing.T) {
 	}
 }
 
+// Pruning, also that of v0.8.0, deletes the children of a grown ancestor, and leaves its marker.
+func TestGrownAncestorOutlivesItsChild(t *testing.T) {
+	const pruned = "a: 1 2-3 4-4, t<<b@9: 10-11 11, a_b.continued"
+	for _, d := range []listingScope{newestOnly, wholeArchive} {
+		for drawing, want := range map[string]string{pruned: "a t", pruned + ", a.retired": "t"} {
+			if got := strings.Join(slices.Sorted(slices.Values(branchNames(drawn(t, drawing, d)))), " "); got != want {
+				t.Errorf("%s: the branches are %q, want %q", drawing, got, want)
+			}
+		}
+		for _, lost := range []string{"b", "c"} { // a child that has only lost its record still continues its parent
+			b := new(membucket.Bucket)
+			draw(t, b, noon, "a: 1 2-3, b<<a@3: 4-5, c<<b@5: 6-9 9, t<<c@9: 10-11, a_b.continued, b_c.continued")
+			for _, name := range b.Names(".json") {
+				if strings.HasPrefix(name, catalog.MetadataDir+lost+"_") {
+					b.Write(name, nil)
+				}
+			}
+			c, err := readCatalog(t.Context(), &bucket{inner: b}, d)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := branchNames(c); !slices.Equal(got, []string{"t"}) {
+				t.Errorf("without the record of %s, the branches are %q, want t", lost, got)
+			}
+		}
+	}
+}
+
 // The listing reads some timelines whole, skips the rest of others, and keeps only a part of most.
 func TestGrownAncestorIsFoundInAnyListing(t *testing.T) {
 	for _, size := range []struct{ runs, chunks int }{{45, 24}, {3, 150}} {

@@ -21,8 +21,8 @@ import (
 // has grown since the previous listing.
 
 // firstFullScanDelay is how long a leader with RestoreEmpty waits before it first lists the whole
-// bucket, to find timelines that have lost their owner records. It repeats that scan at every
-// maxPruneInterval.
+// bucket, to find timelines that have lost their owner records. Every leader waits that long before
+// it looks for historical timelines that have grown. Both scans repeat at every maxPruneInterval.
 const firstFullScanDelay = 10 * time.Minute
 
 // concurrentWriterDetector remembers what a leader has seen of the other timelines in the archive,
@@ -37,12 +37,15 @@ type concurrentWriterDetector struct {
 	nextIdleListing time.Time
 	idleInterval    time.Duration
 	nextFullScan    time.Time
+	nextGrowthScan  time.Time
+	grown           []catalog.Link // the result of the latest scan for growth
 }
 
 // watchConcurrentWriters periodically checks whether another cluster writes into the archive, until
 // ctx is done.
 func (w *writer) watchConcurrentWriters(ctx context.Context) {
-	watch := &concurrentWriterDetector{Uploader: w.Uploader, appeared: map[string]bool{}, nextFullScan: time.Now().Add(firstFullScanDelay)}
+	firstScan := time.Now().Add(firstFullScanDelay)
+	watch := &concurrentWriterDetector{Uploader: w.Uploader, appeared: map[string]bool{}, nextFullScan: firstScan, nextGrowthScan: firstScan}
 	for pause := checkInterval; wait.Pause(ctx, w.wakeDetector, pause) == nil; {
 		pause = checkInterval
 		if own := w.Status().Timeline; own != "" && !w.report(ctx, concurrentWriterTask, watch.detect(ctx, own)) {
@@ -55,6 +58,9 @@ func (w *writer) watchConcurrentWriters(ctx context.Context) {
 // the timeline own, and updates the alarm.
 func (w *concurrentWriterDetector) detect(ctx context.Context, own string) error {
 	meta, err := w.readMetadata(ctx)
+	if err == nil {
+		meta, err = w.revealGrown(ctx, meta)
+	}
 	if err != nil {
 		return err
 	}
@@ -79,6 +85,23 @@ func (w *concurrentWriterDetector) detect(ctx context.Context, own string) error
 		w.previous, w.timelines = meta, tips
 	}
 	return err
+}
+
+// revealGrown returns meta as a restore would see it, as far as the latest scan has shown.
+func (w *concurrentWriterDetector) revealGrown(ctx context.Context, meta catalog.Metadata) (catalog.Metadata, error) {
+	if len(meta.Historical) > 0 && !time.Now().Before(w.nextGrowthScan) {
+		l, err := w.reader.listBucket(ctx, extentsOnly)
+		if err != nil {
+			return meta, err
+		}
+		grown, err := w.reader.findGrown(ctx, meta, l.extents)
+		if err != nil {
+			return meta, err
+		}
+		w.grown = grown
+		w.nextGrowthScan = time.Now().Add(maxPruneInterval)
+	}
+	return w.reader.reveal(ctx, meta, w.grown)
 }
 
 // timelinesToWatch returns the timelines that a restore would consider: those that are not

@@ -14,11 +14,12 @@ import (
 // records alone, because those records may have been lost.
 
 // listingScope says which timelines of an archive are read into a catalog.
-type listingScope bool
+type listingScope int
 
 const (
-	newestOnly   listingScope = false // only what is needed to restore the newest data of the current timelines
-	wholeArchive listingScope = true
+	newestOnly listingScope = iota // only what is needed to restore the newest data of the current timelines
+	wholeArchive
+	extentsOnly // for listBucket: like newestOnly, but it keeps no objects
 )
 
 // bucketListing has the objects of an archive, grouped by their top-level directory.
@@ -41,6 +42,7 @@ const minObjectsBetweenSkips = 900
 func (r *reader) listBucket(ctx context.Context, d listingScope) (l bucketListing, err error) {
 	l.objects = map[string][]archive.Object{}
 	l.extents = extents{}
+	begun := map[string]bool{}
 	previous := ""
 	listed := 0
 	nextSkip := sortedListingThreshold
@@ -54,17 +56,18 @@ func (r *reader) listBucket(ctx context.Context, d listingScope) (l bucketListin
 			listed++
 			dir, _, _ := strings.Cut(o.Name, "/")
 			chunks++
-			if !strings.HasPrefix(o.Name, dir+catalog.ChunksDir) || len(l.objects[dir]) == 0 {
+			if !strings.HasPrefix(o.Name, dir+catalog.ChunksDir) || !begun[dir] {
 				chunks = 0
 			}
+			begun[dir] = true
 			listedAgain := l.skippedChunks && chunks > minChunksToSkip // by reader.catalog, if it is needed
-			if dir+"/" != livenessDir && !listedAgain {
+			if dir+"/" != livenessDir && !listedAgain && d != extentsOnly {
 				l.objects[dir] = append(l.objects[dir], o)
 			}
-			if d == newestOnly {
+			if d != wholeArchive {
 				l.extents.add(o)
 			}
-			if d == newestOnly && sorted && listed > nextSkip && chunks > minChunksToSkip {
+			if d != wholeArchive && sorted && listed > nextSkip && chunks > minChunksToSkip {
 				// "z" sorts after all chunks, whose names continue with digits.
 				after = dir + catalog.ChunksDir + "z"
 				more = true
@@ -92,6 +95,7 @@ func (r *reader) catalog(ctx context.Context, d listingScope) (*catalog.Catalog,
 	if err != nil {
 		return nil, err
 	}
+	meta = meta.WithData(func(name string) bool { return slices.ContainsFunc(l.objects[name], isBaseOrChunk) })
 	grown, err := r.findGrown(ctx, meta, l.extents)
 	if err == nil {
 		meta, err = r.reveal(ctx, meta, grown)
