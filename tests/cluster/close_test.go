@@ -136,11 +136,14 @@ func TestShutdownOnHangingDisk(t *testing.T) {
 		path    string // of the syncs that hang
 		lease   bool
 		writing bool
+		after   time.Duration // the time for which that write hangs before the stop
 	}{
 		{name: "state", path: ".sst"},
 		{name: "log with a lease to record", path: "/log/", lease: true},
 		{name: "log with a write in progress", path: "/log/", writing: true},
 		{name: "everything", path: ""},
+		{name: "everything, which has stopped the store", path: "", writing: true, after: 11 * time.Second},
+		{name: "everything, which stops the store meanwhile", path: "", writing: true, after: 9500 * time.Millisecond},
 	} {
 		for name, stop := range stops {
 			t.Run(tt.name+"/"+name, func(t *testing.T) {
@@ -160,6 +163,7 @@ func TestShutdownOnHangingDisk(t *testing.T) {
 					if tt.writing {
 						go db.Set(t.Context(), "b", nil)
 						<-hang.Reached()
+						time.Sleep(tt.after)
 					}
 					ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 					defer cancel()
