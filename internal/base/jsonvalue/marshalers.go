@@ -72,6 +72,7 @@ func (s *skipped) pointer() any {
 // readBack encodes v, which is the part or a pointer to it, and decodes it again. It returns a
 // pointer, or nil after an error.
 func (s *skipped) readBack(v any) any {
+	defer func() { _ = recover() }() // an unmarshaler may expect only what its marshaler writes
 	out := reflect.New(s.value.Type()).Interface()
 	if raw, err := json.Marshal(v); err != nil || json.Unmarshal(raw, out) != nil {
 		return nil
@@ -110,9 +111,10 @@ func (s *skipped) harmless() bool {
 }
 
 // alike reports whether two values are equal, or have the same encoding.
-func alike(a, b any) bool { return reflect.DeepEqual(a, b) || sameEncoding(a, b) }
-
-func sameEncoding(a, b any) bool {
+func alike(a, b any) bool {
+	if reflect.DeepEqual(a, b) {
+		return true
+	}
 	defer func() { _ = recover() }() // a marshaler may need a field that a decoded copy lacks
 	x, errA := json.Marshal(a)
 	y, errB := json.Marshal(b)
@@ -143,15 +145,6 @@ func (w *skipWalk) walk(v reflect.Value, inMap bool, depth int) {
 		return
 	}
 	w.enter(v, inMap, depth)
-}
-
-// streamsItself reports whether MarshalJSONTo takes care of v. If that method leaves v to JSON
-// instead, a skipped marshaler shows in a different encoding through a pointer.
-func streamsItself(v reflect.Value) bool {
-	if !v.CanInterface() || !hasMarshalerTo(v.Type()) {
-		return false
-	}
-	return v.CanAddr() || sameEncoding(v.Interface(), pointerTo(v.Interface(), v.Type()).Interface())
 }
 
 // enter walks the elements or fields of v.

@@ -3,6 +3,8 @@ package jsonvalue
 import (
 	"encoding"
 	"encoding/json"
+	"errors"
+	"io"
 	"reflect"
 	"sync"
 )
@@ -25,20 +27,29 @@ func (appender) AppendText(b []byte) ([]byte, error) { return b, nil }
 // others, but it may leave a value to them by returning errors.ErrUnsupported.
 func hasMarshalerTo(t reflect.Type) bool {
 	m, ok := t.MethodByName("MarshalJSONTo") // only a constant name lets the linker drop unused methods
-	return ok && takesStream(t, m, "Encoder")
+	return ok && t.Kind() != reflect.Interface && takesStream(m, "Encoder")
 }
 
-// takesStream reports whether t's method m has the signature func(*jsontext.NAME) error, and JSON calls it.
-func takesStream(t reflect.Type, m reflect.Method, name string) bool {
-	first := 1 // after the receiver
-	if t.Kind() == reflect.Interface {
-		first = 0
-	}
-	f := m.Type
-	if !backedByV2() || f.NumIn() != first+1 || f.NumOut() != 1 || f.Out(0) != errorType {
+// streamsItself reports whether v's own MarshalJSONTo encodes it, and does not leave that to JSON.
+// It is false for a pointer, whose element has the answer.
+func streamsItself(v reflect.Value) bool {
+	if v.Kind() == reflect.Pointer || !v.CanInterface() || !hasMarshalerTo(v.Type()) {
 		return false
 	}
-	stream := f.In(first)
+	marshal := v.MethodByName("MarshalJSONTo")
+	encoder := reflect.New(marshal.Type().In(0).Elem())
+	encoder.MethodByName("Reset").Call([]reflect.Value{reflect.ValueOf(io.Discard)})
+	err, _ := marshal.Call([]reflect.Value{encoder})[0].Interface().(error)
+	return !errors.Is(err, errors.ErrUnsupported)
+}
+
+// takesStream reports whether a concrete type's method has the signature func(*jsontext.NAME) error, and JSON calls it.
+func takesStream(m reflect.Method, name string) bool {
+	f := m.Type
+	if !backedByV2() || f.NumIn() != 2 || f.NumOut() != 1 || f.Out(0) != errorType {
+		return false
+	}
+	stream := f.In(1) // after the receiver
 	return stream.Kind() == reflect.Pointer && stream.Elem().PkgPath() == "encoding/json/jsontext" && stream.Elem().Name() == name
 }
 
@@ -76,7 +87,7 @@ func skipsMarshaler(t reflect.Type) bool {
 func decodesJSON(t reflect.Type) bool {
 	p := reflect.PointerTo(t)
 	m, ok := p.MethodByName("UnmarshalJSONFrom")
-	return (ok && takesStream(p, m, "Decoder")) || p.Implements(reflect.TypeFor[json.Unmarshaler]())
+	return (ok && takesStream(m, "Decoder")) || p.Implements(reflect.TypeFor[json.Unmarshaler]())
 }
 
 // decodesText reports whether a method of type t decodes strings.

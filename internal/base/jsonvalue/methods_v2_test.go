@@ -74,24 +74,40 @@ func (namesake) MarshalJSONTo(io.Writer) error { return nil }
 type ledger struct{ Amounts map[string]streamed }
 
 func (l ledger) MarshalJSONTo(e *jsontext.Encoder) error {
-	return jsonv2.MarshalEncode(e, l.Amounts, json.CallMethodsWithLegacySemantics(false))
+	err := e.WriteToken(jsontext.BeginObject)
+	for name, amount := range l.Amounts { // in another order each time
+		err = errors.Join(err, e.WriteToken(jsontext.String(name)), jsonv2.MarshalEncode(e, &amount))
+	}
+	return errors.Join(err, e.WriteToken(jsontext.EndObject))
 }
 
 func (l *ledger) UnmarshalJSONFrom(d *jsontext.Decoder) error {
 	return jsonv2.UnmarshalDecode(d, &l.Amounts)
 }
 
+// trusting panics at anything but a number.
+type trusting struct{ streamed }
+
+func (s *trusting) UnmarshalJSONFrom(d *jsontext.Decoder) error {
+	token, err := d.ReadToken()
+	if err == nil {
+		s.cents, err = token.Int()
+	}
+	return err
+}
+
 func TestV2MethodsReadBack(t *testing.T) {
 	amount := streamed{1250}
 	for name, test := range map[string]func(*testing.T){
-		"MarshalJSONTo":             readsBackEverywhere(amount),
-		"AppendText":                readsBackEverywhere(appended{1250}),
-		"before MarshalJSON":        readsBackEverywhere(overruled{amount}),
-		"UnmarshalJSONFrom":         readsBackEverywhere(halfMigrated{1250}),
-		"declined for the fields":   readsBackEverywhere(declining{amount}),
-		"declined for a method":     readsBackEverywhere(decliningToText{appended{1250}}),
-		"another signature":         readsBackEverywhere(namesake{*big.NewInt(1250)}),
-		"a map that its type saves": readsBackEverywhere(ledger{map[string]streamed{"a": amount}}),
+		"MarshalJSONTo":              readsBackEverywhere(amount),
+		"AppendText":                 readsBackEverywhere(appended{1250}),
+		"before MarshalJSON":         readsBackEverywhere(overruled{amount}),
+		"UnmarshalJSONFrom":          readsBackEverywhere(halfMigrated{1250}),
+		"an unmarshaler that panics": readsBackEverywhere(trusting{amount}),
+		"declined for the fields":    readsBackEverywhere(declining{amount}),
+		"declined for a method":      readsBackEverywhere(decliningToText{appended{1250}}),
+		"another signature":          readsBackEverywhere(namesake{*big.NewInt(1250)}),
+		"a map that its type saves":  readsBackEverywhere(ledger{map[string]streamed{"a": amount, "b": {1}, "c": {2}, "d": {3}}}),
 	} {
 		t.Run(name, test)
 	}
