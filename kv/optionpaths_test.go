@@ -3,8 +3,10 @@ package kv_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -183,10 +185,10 @@ func scanPaths() []scanPath {
 			return gatherEntries(t.Find(ctx, "value", kv.All(), verbs.ScanWith(o)))
 		}},
 		{"Page by key", "KeysOnly Limit", func(ctx context.Context, t stringTable, o kv.ScanOptions) scanned {
-			return gatherPage(t.Page(ctx, "", kv.All(), "", 10, verbs.ScanWith(o)))
+			return gatherPage(t.Page(ctx, "", kv.All(), "", 1000, verbs.ScanWith(o)))
 		}},
 		{"Page by index", "KeysOnly Limit", func(ctx context.Context, t stringTable, o kv.ScanOptions) scanned {
-			return gatherPage(t.Page(ctx, "value", kv.All(), "", 10, verbs.ScanWith(o)))
+			return gatherPage(t.Page(ctx, "value", kv.All(), "", 1000, verbs.ScanWith(o)))
 		}},
 		{"View with the read options", "ReadAt", func(ctx context.Context, t stringTable, o kv.ScanOptions) (got scanned) {
 			read := readWith(o.ReadOptions)
@@ -327,6 +329,36 @@ func TestScanOptionsReachEveryPath(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TestScanOptionsReachLaterPages has enough records that each path reads them in several parts.
+func TestScanOptionsReachLaterPages(t *testing.T) {
+	for name, open := range map[string]func(*testing.T) *optionSite{"embedded": embeddedSite, "client": clientSite} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := open(t)
+				w := s.table.BulkWriter(t.Context())
+				items := []string{"a=1", "b=2", "c=3"}
+				for i := 400; i < 500; i++ {
+					s.must(w.Set(fmt.Sprint("k", i), fmt.Sprint(i)))
+					items = append(items, fmt.Sprintf("k%d=%d", i, i))
+				}
+				s.must(w.Flush())
+				slices.Reverse(items)
+				values := strings.Join(items, " ")
+				keys := regexp.MustCompile(`=\d+`).ReplaceAllString(values, "=")
+				for _, p := range scanPaths() {
+					o, want := kv.ScanOptions{Reverse: true, KeysOnly: true}, keys
+					if strings.Contains(p.refuses, "KeysOnly") {
+						o.KeysOnly, want = false, values
+					}
+					if got := p.scan(t.Context(), s.table, o); !hasItems(want)(got) {
+						t.Errorf("%s has lost an option: it returned %q and %v", p.name, got.items, got.err)
+					}
+				}
+			})
+		})
+	}
 }
 
 // setPath writes the value 1 under a key of the table. If it adds, it adds 1.
