@@ -164,7 +164,11 @@ func (w *skipWalk) enter(v reflect.Value, inMap bool, depth int) {
 		}
 	case reflect.Struct:
 		for f := range encodedFields(v.Type()) {
-			if field := v.Field(f.Index[0]); !omitted(f, field) {
+			switch field := v.Field(f.Index[0]); {
+			case omitted(f, field):
+			case inlined(f) && hasMarshalerTo(f.Type): // JSON calls only the methods of v
+				w.enter(field, inMap, depth)
+			default:
 				w.walk(field, inMap, depth)
 			}
 		}
@@ -180,6 +184,12 @@ func encodedFields(t reflect.Type) iter.Seq[reflect.StructField] {
 			}
 		}
 	}
+}
+
+// inlined reports whether JSON takes the fields of f for those of its struct.
+func inlined(f reflect.StructField) bool {
+	name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+	return f.Anonymous && name == "" && f.Type.Kind() == reflect.Struct
 }
 
 // omitted reports whether JSON leaves out a field because it is zero.

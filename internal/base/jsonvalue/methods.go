@@ -32,10 +32,12 @@ func hasMarshalerTo(t reflect.Type) bool {
 
 // streamsItself reports whether v's own MarshalJSONTo encodes it, and does not leave that to JSON.
 // It is false for a pointer, whose element has the answer.
-func streamsItself(v reflect.Value) bool {
+func streamsItself(v reflect.Value) (streams bool) {
 	if v.Kind() == reflect.Pointer || !v.CanInterface() || !hasMarshalerTo(v.Type()) {
 		return false
 	}
+	streams = true // if the method panics, JSON has not called it, for example because of omitzero
+	defer func() { _ = recover() }()
 	marshal := v.MethodByName("MarshalJSONTo")
 	encoder := reflect.New(marshal.Type().In(0).Elem())
 	encoder.MethodByName("Reset").Call([]reflect.Value{reflect.ValueOf(io.Discard)})

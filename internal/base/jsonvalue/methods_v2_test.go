@@ -96,6 +96,38 @@ func (s *trusting) UnmarshalJSONFrom(d *jsontext.Decoder) error {
 	return err
 }
 
+// Left and Right hide each other's method in twins, whose fields JSON then encodes.
+type (
+	Left  struct{ Amount streamed }
+	Right struct{ Count int }
+	twins struct {
+		Left
+		Right
+	}
+)
+
+func (Left) MarshalJSONTo(e *jsontext.Encoder) error  { return e.WriteToken(jsontext.Null) }
+func (Right) MarshalJSONTo(e *jsontext.Encoder) error { return e.WriteToken(jsontext.Null) }
+
+// optional cannot be encoded while it is unset.
+type optional struct {
+	Set    bool
+	Amount streamed
+}
+
+func (o optional) IsZero() bool { return !o.Set }
+
+func (optional) MarshalJSONTo(*jsontext.Encoder) error { panic("unset") }
+
+func TestV2OmittedFieldIsNotEncoded(t *testing.T) {
+	raw, err := Codec{}.Marshal(struct {
+		Tip optional `json:",omitzero"`
+	}{optional{Amount: streamed{1}}})
+	if err != nil || string(raw) != "{}" {
+		t.Errorf("Marshal = %s, %v, want {}", raw, err)
+	}
+}
+
 func TestV2MethodsReadBack(t *testing.T) {
 	amount := streamed{1250}
 	for name, test := range map[string]func(*testing.T){
@@ -104,6 +136,7 @@ func TestV2MethodsReadBack(t *testing.T) {
 		"before MarshalJSON":         readsBackEverywhere(overruled{amount}),
 		"UnmarshalJSONFrom":          readsBackEverywhere(halfMigrated{1250}),
 		"an unmarshaler that panics": readsBackEverywhere(trusting{amount}),
+		"not promoted":               readsBackEverywhere(twins{Left{amount}, Right{1}}),
 		"declined for the fields":    readsBackEverywhere(declining{amount}),
 		"declined for a method":      readsBackEverywhere(decliningToText{appended{1250}}),
 		"another signature":          readsBackEverywhere(namesake{*big.NewInt(1250)}),
