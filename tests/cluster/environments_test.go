@@ -61,21 +61,27 @@ func (a asker) Own(addrs []string) (string, bool) { return a.addr, slices.Contai
 func inProduction(t *testing.T, test func(t *testing.T, c *Cluster, s *nameServer)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := assembleReplicas(t, 3)
-		s := &nameServer{records: map[record][]string{}, namespaces: map[int]string{}, names: map[int]string{}}
-		c.edges = func(i int, e *hook.Edges) { e.Names = asker{s, s.namespaces[i], c.in.At(i).Addr} }
-		c.config = func(i int, cfg *replkv.Config) {
-			if cfg.ReplaceAfter = silence; s.names[i] != "" {
-				cfg.Join = []string{s.names[i]}
-			}
-		}
-		s.set(production, cluster.Name, "m0:1", "m1:1", "m2:1")
+		c, s := assembleProduction(t)
 		if err := c.in.Start(); err != nil {
 			t.Fatal(err)
 		}
 		c.writes(0, "first")
 		test(t, c, s)
 	})
+}
+
+// assembleProduction returns three replicas that have not been started.
+func assembleProduction(t *testing.T) (*Cluster, *nameServer) {
+	c := assembleReplicas(t, 3)
+	s := &nameServer{records: map[record][]string{}, namespaces: map[int]string{}, names: map[int]string{}}
+	c.edges = func(i int, e *hook.Edges) { e.Names = asker{s, s.namespaces[i], c.in.At(i).Addr} }
+	c.config = func(i int, cfg *replkv.Config) {
+		if cfg.ReplaceAfter = silence; s.names[i] != "" {
+			cfg.Join = []string{s.names[i]}
+		}
+	}
+	s.set(production, cluster.Name, "m0:1", "m1:1", "m2:1")
+	return c, s
 }
 
 func TestStaleRecordOfAnotherEnvironment(t *testing.T) {

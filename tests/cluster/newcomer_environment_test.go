@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/replkv/replkv"
@@ -144,6 +145,7 @@ func TestNewcomerWithoutDataRefusesANewLeaderOfACopy(t *testing.T) {
 					t.Fatalf("the newcomer has revision %d and reports %q, want no data, and the refusal", st.Revision, st.Health.Reason)
 				}
 				c.kill(4, 5, 6)
+				c.wait("m3 to forget the copy", func() bool { return !strings.Contains(c.DB(3).Status().Health.Reason, "cannot recognize") })
 				c.Heal()
 				connect()
 				c.writes(0, "original")
@@ -239,5 +241,45 @@ func TestNewcomerKeepsAddressesUntilItHasData(t *testing.T) {
 		c.Heal()
 		c.Restart(3)
 		c.wait("m3 to delete the outdated addresses", func() bool { return !exists() })
+	})
+}
+
+// m2 is cut off before its first data, and m3 replaces m1 meanwhile. Then m3 needs m2's vote.
+func TestFounderWithoutDataVotesWithoutTheNameServer(t *testing.T) {
+	sweep.Heavy(t)
+	synctest.Test(t, func(t *testing.T) {
+		c, s := assembleProduction(t)
+		c.config = func(_ int, cfg *replkv.Config) { cfg.ReplaceAfter = time.Hour }
+		for i := range 3 {
+			c.Delay(i, (i+1)%3, 5*time.Millisecond)
+			c.Delay((i+1)%3, i, 5*time.Millisecond)
+			c.Restart(i)
+		}
+		for began := time.Now(); ; time.Sleep(time.Millisecond) {
+			if _, err := c.in.At(2).FS.Stat("data/founders"); err == nil {
+				break
+			} else if time.Since(began) > time.Minute {
+				t.Fatalf("m2 has not founded the cluster: %v", err)
+			}
+		}
+		c.in.Add()
+		c.Partition([]int{0, 1, 3}, []int{2})
+		time.Sleep(20 * electionTimeout)
+		s.set(production, cluster.Name, "m0:1", "m1:1", "m2:1", "m3:1")
+		c.Restart(3)
+		c.wait("m3 to vote", func() bool {
+			_, err := c.DB(0).Promote(t.Context(), "m3")
+			return err == nil
+		})
+		_, err := c.DB(0).Remove(t.Context(), "m1")
+		noErrors(t, err)
+		time.Sleep(10 * electionTimeout)
+		if index := c.DB(2).Status().MembershipIndex; index != 0 {
+			t.Fatalf("m2 has the members of index %d, so the partition is too late for this test", index)
+		}
+		c.kill(0, 1)
+		s.change(func() { s.down = true })
+		c.Heal()
+		c.wait("m2 to follow m3", func() bool { return c.DB(2).Status().MembershipIndex > 0 })
 	})
 }

@@ -211,12 +211,12 @@ func (e *environment) finishMove(ctx context.Context, id transport.Identity, how
 	}
 }
 
-// refusal returns why one of the peers that have failed their latest check is refused, or "".
+// refusal returns why a peer that keeps calling is refused, or "".
 func (e *environment) refusal() (why string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, c := range e.moves {
-		if c.refused {
+		if c.refused && (c.ended.IsZero() || time.Since(c.ended) < timeouts.ForgetRefusal.Of(e.timeout)) {
 			why = max(why, c.err.Error())
 		}
 	}

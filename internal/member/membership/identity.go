@@ -70,9 +70,10 @@ func (g *Group) arrival(id string, c store.Claim) (_ autopilot.ArrivalKind, isNe
 		return 0, false
 	}
 	if g.awaitsData() {
-		// Any known address counts, because an unknown ID gets the benefit of the doubt. That is meant
-		// for members that must vote, and would let in the leader that a copy of the cluster has added.
-		if _, known := g.Resolve(id); known || (g.Joined() && len(g.peers.Addrs()) > 0) {
+		// An unknown ID gets the benefit of the doubt, which would let in a leader that a copy of the
+		// cluster has added. A founder may have to vote for such a peer, but a newcomer need not.
+		isNewcomer := g.Joined() && !g.isMember(g.cfg.ID)
+		if _, known := g.Resolve(id); known || (isNewcomer && len(g.peers.Addrs()) > 0) {
 			return autopilot.HasMoved, true
 		}
 		return autopilot.AddedByLeader, g.Joined()

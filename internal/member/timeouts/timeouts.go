@@ -42,6 +42,7 @@ const (
 	ScanList        Multiple = 2  // a greeting of listed members that have not joined, while an operator is likely to wait for them
 	ScanName        Multiple = 10 // a look-up and a greeting of strangers, only to find a second founding
 	ForgetRival     Multiple = 5  // LongElection: another cluster in the list that has had no leader for this long has lost its quorum
+	ForgetRefusal   Multiple = 20 // twice ScanName: a refused peer that still runs has called again by then
 	TwinProof       Multiple = 2  // the last answers of a process may arrive after its crash
 	ResolveNewcomer Multiple = 2  // two look-ups and greetings; less than JoinRequest
 	BeListed        Multiple = 30 // by default 30 s, for which name servers often keep an answer that lacks a new replica
