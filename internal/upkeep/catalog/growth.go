@@ -54,9 +54,8 @@ type Link struct {
 // Links returns the links of the historical timelines that have data, and are not retired.
 //
 // A child with a branch point begins with the chunk that follows it. Any other child begins with a
-// base backup, and has a marker with its parent's end. If a child has lost its first chunks, its
-// names give an End that is too high. That hides growth only if it happens to lie between the
-// parent's last change of a key and its last entry.
+// base backup, and has a marker with its parent's end. A child without its first chunks gives an End
+// that is too high, and might hide growth. So pruning first deletes the outgrownMarkers.
 func (meta Metadata) Links(extents map[string]Extent) (links []Link) {
 	for _, child := range slices.Sorted(maps.Keys(meta.parents)) {
 		parent := meta.parents[child]
@@ -92,6 +91,25 @@ func (meta Metadata) WithoutMarkers(links []Link) Metadata {
 	}
 	meta.findCurrent()
 	return meta
+}
+
+// outgrownMarkers returns the markers between child and its parent, if the parent has grown since.
+// child may be nil.
+func (c *Catalog) outgrownMarkers(child *TimelineObjects) []string {
+	if child == nil {
+		return nil
+	}
+	meta, parent := c.Metadata, c.Find(child.Origin.Timeline)
+	if parent == nil || meta.Retired[parent.Name] || parent.newestRevision() <= child.Origin.Revision {
+		return nil
+	}
+	var names []string
+	for _, o := range meta.Listed {
+		if o.Name == continuedMarkerName(parent.Name, child.Name) || o.Name == endMarkerName(parent.Name, child.Name, meta.parentEnds[child.Name]) {
+			names = append(names, o.Name)
+		}
+	}
+	return names
 }
 
 // endMarkerName returns the name of the marker which says at which log index the parent had ended

@@ -119,7 +119,7 @@ func parseMetadata(listed []archive.Object, hasData func(timeline string) bool) 
 
 // forgetDeletedChildren drops the markers of children that pruning has deleted. Pruning deletes or
 // retires a continued parent before its child. So a parent that is left has grown, and nothing but
-// the child's absence shows that any longer.
+// the child's absence shows that any longer. Releases up to v0.8.0 leave such markers.
 func (meta *Metadata) forgetDeletedChildren(hasData func(timeline string) bool) {
 	isParent := make(map[string]bool, len(meta.parents))
 	for _, parent := range meta.parents {

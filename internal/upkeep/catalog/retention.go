@@ -80,6 +80,7 @@ func (e *PruneInput) Actions() (out PruneActions) {
 		}
 	}
 	ancestors, longest := e.prunedTogether(tip), e.Retention
+	out.Delete = append(out.Delete, e.Catalog.outgrownMarkers(Last(ancestors))...)
 	for _, t := range ancestors[1:] {
 		if t != nil {
 			longest = max(longest, meta.retentionOf(t.Name))

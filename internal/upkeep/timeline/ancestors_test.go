@@ -195,7 +195,37 @@ func TestGrownAncestorIsABranch(t *testing.T) {
 	}
 }
 
-// Pruning, also that of v0.8.0, deletes the children of a grown ancestor, and leaves its marker.
+// The parent has grown by just the entries of its child's first chunk.
+func TestGrownAncestorOutlastsInterruptedPruning(t *testing.T) {
+	for deletes, done := 0, false; !done; deletes++ {
+		synctest.Test(t, func(t *testing.T) {
+			b, began := new(membucket.Bucket), time.Now()
+			draw(t, b, began, "a: 1 2-3 4-6, b<<a@3: 4-6 7-7 5, t<<b@7: 8-9 9, a_b.continued, b_t.continued")
+			time.Sleep(100 * time.Hour)
+			put(t, b, "t", began, "10-99")
+			left := deletes
+			b.SetFaults(func(verb, _ string) membucket.Fault {
+				if verb != "delete" {
+					return membucket.None
+				}
+				if left == 0 {
+					return membucket.Fail
+				}
+				left--
+				return membucket.None
+			})
+			done = prune(t.Context(), &reader{bucket: &bucket{inner: b}}, &catalog.OwnerRecord{Timeline: "t", Term: 1}, 50*time.Hour) == nil
+			if got, _ := readNewest(t, b); !slices.Contains(got, "a") {
+				t.Errorf("after %d deletions, the branches are %q, want a among them", deletes, got)
+			}
+			if done && deletes < 6 {
+				t.Errorf("pruning has deleted only %d objects, want all of b", deletes)
+			}
+		})
+	}
+}
+
+// The pruning of v0.8.0 deletes the children of a grown ancestor, and leaves its marker.
 func TestGrownAncestorOutlivesItsChild(t *testing.T) {
 	const pruned = "a: 1 2-3 4-4, t<<b@9: 10-11 11, a_b.continued"
 	for _, d := range []listingScope{newestOnly, wholeArchive} {

@@ -205,7 +205,7 @@ func TestPruneAcrossJoints(t *testing.T) {
 		{name: "an old one replaces them", old: "a: 1 2-4, b<a@4: 5-6, t<b@6: 7-8 8 doubt@7, a_b.continued", recent: "9-99", want: "t: 8 9-99"},
 		{name: "settled ones expire", old: "a: 1 2-4, b<a@4: 5-6 6, t<b@6: 7-8, a_b.continued, b_t.continued", recent: "9-99 99", want: "b: 6, t: 99 7-8 9-99",
 			marks: "b_t.continued"},
-		{name: "a settled one that has grown stays", old: "a: 1 2-4 5-5, t<a@4: 5-8 8, a_t.continued", recent: "9-99", want: "a: 1 2-4 5-5, t: 8 9-99", marks: "a_t.continued"},
+		{name: "a settled one that has grown stays, without its marker", old: "a: 1 2-4 5-5, t<a@4: 5-8 8, a_t.continued", recent: "9-99", want: "a: 1 2-4 5-5, t: 8 9-99"},
 		{name: "a retired drill keeps what it needs", old: "t: 1 2-3 4-5 5, d<t@3: 4-4, d.retired", recent: "6-99", want: "d: 4-4, t: 1 5 2-3 6-99", marks: "d.retired"},
 		{name: "also of an ancestor", old: "a: 1 2-3 4-5, d<a@3: 4-4, t<a@5: 6-7 7, d.retired", recent: "8-99", want: "a: 1 2-3, d: 4-4, t: 7 8-99",
 			marks: "a.retired d.retired"},
