@@ -18,6 +18,10 @@ var NoSession SessionID
 // beyond that are refused. The value is part of the format.
 const SessionWindow = 64
 
+// SessionAtWorkEntries is the number of log entries after which an idle client's session can be
+// evicted, even if the replicated time has stood still. The value is part of the format.
+const SessionAtWorkEntries = 100_000
+
 // Batch is a group of operations that are applied exactly once. Retries send the same bytes.
 type Batch struct {
 	Session  SessionID
