@@ -3,6 +3,7 @@ package budget
 import (
 	"errors"
 	"log/slog"
+	"path"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -29,6 +30,12 @@ func TestCgroupLimit(t *testing.T) {
 		{"both versions", "0::/a\n3:memory:/b", v2("/") + v1("/"), files{"b/memory.limit_in_bytes": "7"}, 7, ""},
 		{"v1 ancestor", "3:memory:/a", v1("/a"), files{"memory.limit_in_bytes": "9", "memory.stat": "rss 1\nhierarchical_memory_limit 7"}, 7, ""},
 		{"v2 ancestor", "0::/a/b/c", v2("/"), files{"a/b/c/cgroup.procs": "1", "a/b/memory.max": "9", "a/memory.max": "7"}, 7, ""},
+		{"MemoryHigh", "0::/a", v2("/"), files{"a/memory.max": "9", "a/memory.high": "7"}, 7, ""},
+		{"MemoryHigh of a slice", "0::/a/b", v2("/"), files{"a/b/memory.high": "max", "a/memory.high": "7"}, 7, ""},
+		{"MemoryHigh above the maximum", "0::/a", v2("/"), files{"a/memory.max": "7", "a/memory.high": "9"}, 7, ""},
+		{"LXC", "0::/", v2("/"), files{"memory.max": "max", "../proc/meminfo": "MemTotal:       7 kB\nMemFree:  1 kB"}, 7 << 10, ""},
+		{"large machine", "0::/", v2("/"), files{"memory.max": "7", "../proc/meminfo": "MemTotal: 9 kB"}, 7, ""},
+		{"masked meminfo", "0::/", v2("/"), files{"memory.max": "7", "../proc/meminfo": " "}, 7, ""},
 		{"unlimited", "0::/a", v2("/"), files{"a/memory.max": "max"}, noLimit, ""},
 		{"escapes", `0::/a\x2db - c`, v2(`/a\134x2db\040-\040c`), files{"memory.max": "7"}, 7, ""},
 		{"other mounts", "0::/ab", "odd\n" + v2("/a") + v2("/ab") + v2("/"), files{"memory.max": "7", "b/memory.max": "1"}, 7, ""},
@@ -49,9 +56,9 @@ func TestCgroupLimit(t *testing.T) {
 		add("proc/self/cgroup", c.groups)
 		add("proc/self/mountinfo", c.mounts)
 		for name, text := range c.files {
-			add("cg/"+name, text)
+			add(path.Join("cg", name), text)
 		}
-		got, err := cgroupLimit(root)
+		got, err := containerLimit(root)
 		if got != c.want || (err == nil) != (c.failure == "") || (err != nil && !strings.Contains(err.Error(), c.failure)) {
 			t.Errorf("%s: got %d, %v; want %d, %q", c.name, got, err, c.want, c.failure)
 		}
