@@ -42,6 +42,28 @@ tests:
       - {series: 'replkv_role{job="replkv",member="a",role="leader"}', values: 1x30}
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="ReplkvNextFailureStopsTheCluster",alertstate="firing"})', eval_time: 20m, exp_samples: [{value: 1}]}
+  - name: "NextFailureStopsTheCluster: only a spare is silent"
+    interval: 1m
+    input_series:
+      - {series: 'replkv_peer_contact_age_seconds{job="replkv",member="a",peer="b"}', values: 1x30}
+      - {series: 'replkv_peer_voter{job="replkv",member="a",peer="b"}', values: 1x30}
+      - {series: 'replkv_peer_contact_age_seconds{job="replkv",member="a",peer="d"}', values: 60x30}
+      - {series: 'replkv_peer_voter{job="replkv",member="a",peer="d"}', values: 0x30}
+      - {series: 'replkv_members{job="replkv",member="a",suffrage="voter"}', values: 3x30}
+      - {series: 'replkv_role{job="replkv",member="a",role="leader"}', values: 1x30}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="ReplkvNextFailureStopsTheCluster",alertstate="firing"})', eval_time: 20m, exp_samples: []}
+  - name: "NextFailureStopsTheCluster: a spare and a voter are silent"
+    interval: 1m
+    input_series:
+      - {series: 'replkv_peer_contact_age_seconds{job="replkv",member="a",peer="b"}', values: 60x30}
+      - {series: 'replkv_peer_voter{job="replkv",member="a",peer="b"}', values: 1x30}
+      - {series: 'replkv_peer_contact_age_seconds{job="replkv",member="a",peer="d"}', values: 60x30}
+      - {series: 'replkv_peer_voter{job="replkv",member="a",peer="d"}', values: 0x30}
+      - {series: 'replkv_members{job="replkv",member="a",suffrage="voter"}', values: 3x30}
+      - {series: 'replkv_role{job="replkv",member="a",role="leader"}', values: 1x30}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="ReplkvNextFailureStopsTheCluster",alertstate="firing"})', eval_time: 20m, exp_samples: [{value: 1}]}
   - name: "NextFailureStopsTheCluster: all answer"
     interval: 1m
     input_series:
