@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"reflect"
 	"strings"
@@ -48,5 +49,47 @@ func TestTxnSpellings(t *testing.T) {
 		if _, err := txnOf(stdin); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%q: got %v, want %q", stdin, err, want)
 		}
+	}
+}
+
+// endless repeats a text, and counts the bytes.
+type endless struct {
+	text string
+	read int
+}
+
+func (e *endless) Read(p []byte) (int, error) {
+	for i := range p {
+		p[i] = e.text[(e.read+i)%len(e.text)]
+	}
+	e.read += len(p)
+	return len(p), nil
+}
+
+func TestTxnOfAnySizeIsRefusedCheaply(t *testing.T) {
+	stdin := &endless{text: "set k v\n"}
+	if _, err := (&app{in: stdin}).readTxn(nil, false); !errors.Is(err, kv.ErrTooLarge) || stdin.read > mostInput+1 {
+		t.Errorf("an endless input: %v after %d bytes", err, stdin.read)
+	}
+	const many = 3 * mostStatements
+	for _, stdin := range []string{strings.Repeat("get k\n", many), "[" + strings.Repeat(`["get","k"],`, many) + "[]]"} {
+		if _, err := txnOf(stdin); !errors.Is(err, kv.ErrTooLarge) {
+			t.Errorf("%.20q: %v", stdin, err)
+		}
+	}
+	for _, stdin := range []string{"set k " + strings.Repeat("word ", many), "set k " + strings.Repeat(`5" `, many), "put " + strings.Repeat("#a ", many),
+		`[["set"` + strings.Repeat(",1", many) + "]]"} {
+		allocations := testing.AllocsPerRun(1, func() {
+			if _, err := txnOf(stdin); err == nil {
+				t.Errorf("%.20q is accepted", stdin)
+			}
+		})
+		if allocations > 1000 {
+			t.Errorf("%.20q takes %v allocations", stdin, allocations)
+		}
+	}
+	largest := "# a comment\n\n" + strings.Repeat("get k\n\n", mostStatements)
+	if txn, err := txnOf(largest); err != nil || txn.Size() != mostStatements {
+		t.Errorf("the largest transaction has %d steps: %v", txn.Size(), err)
 	}
 }

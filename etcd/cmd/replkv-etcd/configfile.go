@@ -14,6 +14,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/cli"
 )
 
 // sections maps the keys in the nested parts of etcd's configuration file to flags. All other keys
@@ -65,7 +66,7 @@ func (o *options) readConfigFile(f *flag.FlagSet, path string) error {
 	}
 	raw, err := yaml.YAMLToJSON([]byte(ownOctal.ReplaceAllString(text, `$1"$2"$3`)))
 	if err != nil {
-		return err
+		return cli.WithoutLong(err, text)
 	}
 	var top map[string]any
 	decoder := json.NewDecoder(bytes.NewReader(raw))
@@ -122,7 +123,7 @@ func (o *options) setKey(f *flag.FlagSet, key, name string, value any) error {
 	if text == "" {
 		return nil
 	}
-	if err := setLoosely(f, name, text); err != nil {
+	if err := o.setLoosely(f, name, text); err != nil {
 		return fmt.Errorf("%s: %w", key, err)
 	}
 	return nil

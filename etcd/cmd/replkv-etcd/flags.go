@@ -43,6 +43,7 @@ type options struct {
 	requireAdd    bool
 
 	given      map[string]bool // the flags on the command line
+	texts      []string        // the values from variables and the configuration file
 	clientURLs []string        // of advertiseClient; they are only passed on to clients
 
 	ignored   []string // the settings that have no effect here

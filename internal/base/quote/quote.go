@@ -21,6 +21,18 @@ func Line(s string) string {
 	return s
 }
 
+// IsShort reports whether an error may repeat s, which is some wrong input. That is so for a mistyped
+// number, keyword or name of a flag. A longer text may be a key that has got into the wrong place.
+func IsShort(s string) bool { return len(s) <= 30 && !strings.Contains(s, "\n") }
+
+// Short returns s in quotes if IsShort, and hides it otherwise.
+func Short(s string) string {
+	if !IsShort(s) {
+		return "[hidden]"
+	}
+	return strconv.Quote(s)
+}
+
 var plainWord = regexp.MustCompile(`^[A-Za-z0-9_./:,@+-]+$`)
 
 // ShellWord quotes s so that a POSIX shell reads it as one word, and expands nothing.
