@@ -2,6 +2,8 @@ package fulldisk
 
 import (
 	"errors"
+	"math"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -27,6 +29,14 @@ func TestDeletingThroughUnawareMember(t *testing.T) {
 		},
 		"new leader": func(w *world) int {
 			w.must("TransferLeadership", w.cluster.DB(3).TransferLeadership(w.Context(), w.cluster.At(4).ID))
+			return 4
+		},
+		"follower of a leader that has returned": func(w *world) int {
+			w.must("TransferLeadership", w.cluster.DB(3).TransferLeadership(w.Context(), w.cluster.At(4).ID))
+			time.Sleep(1100 * time.Millisecond)
+			w.must("TransferLeadership", w.cluster.DB(4).TransferLeadership(w.Context(), w.cluster.At(3).ID))
+			w.stop(4, true)
+			w.start(4)
 			return 4
 		},
 		"follower of a new leader": func(w *world) int {
@@ -87,7 +97,27 @@ func TestOnlyRangesAskForRoom(t *testing.T) {
 	})
 }
 
-// TestDeletingDisregardsOneLowFollower checks that a leader finds out that an idle follower has
+// TestDeletingThroughMemberThatStaysBehind checks that a deletion does not wait for the room that
+// only a deletion can make.
+func TestDeletingThroughMemberThatStaysBehind(t *testing.T) {
+	sweep.Heavy(t)
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 0, setting{members: 3, total: 64 * mib, free: 64 * mib})
+		w.must("Lead", w.cluster.Lead(0))
+		w.stop(2, false)
+		w.write(shape{keyBytes: 16, valueBytes: 10_000, writers: 1, pause: 100 * time.Millisecond}, math.MaxInt64)
+		w.leave(2, 14*mib)
+		w.start(2)
+		w.sleep(10 * time.Second)
+		began := time.Now()
+		_, err := w.cluster.DB(2).DeleteRange(w.Context(), replkv.Prefix(dataPrefix))
+		if !errors.Is(err, replkv.ErrQuota) || !strings.Contains(err.Error(), "another member") || time.Since(began) > 4*time.Second {
+			t.Errorf("DeleteRange has returned %v after %v", err, time.Since(began))
+		}
+	})
+}
+
+// TestDeletingDisregardsOneLowFollower checks that a new leader finds out that an idle follower has
 // plenty of room.
 func TestDeletingDisregardsOneLowFollower(t *testing.T) {
 	sweep.Heavy(t)
@@ -103,7 +133,9 @@ func TestDeletingDisregardsOneLowFollower(t *testing.T) {
 			w.must("Txn", err)
 		}
 		w.leave(2, 8*mib)
-		_, err := db.DeleteRange(w.Context(), replkv.Prefix(dataPrefix))
+		w.must("TransferLeadership", db.TransferLeadership(w.Context(), w.cluster.At(1).ID))
+		time.Sleep(500 * time.Millisecond)
+		_, err := w.cluster.DB(1).DeleteRange(w.Context(), replkv.Prefix(dataPrefix))
 		w.must("DeleteRange", err)
 	})
 }
