@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// keysLast is for how long calls use the keys from an issuer. They may be revoked long before they
-	// expire, and the manual promises new ones within 10 s.
-	keysLast = 8 * time.Second
+	// keysLast is for how long after a request calls use its keys. They may be revoked long before they
+	// expire. If the issuer takes most of that time, they last for keysLastAtLeast after its answer.
+	keysLast, keysLastAtLeast = 7 * time.Second, 3 * time.Second
 	// issuerTimeout is what the tools of AWS allow a credential_process.
 	issuerTimeout = time.Minute
 )
@@ -96,6 +96,7 @@ func (k *issuedKeys) fetch(ctx context.Context, r *issueRequest, from *issuer) {
 	defer close(r.done)
 	limited, cancel := context.WithTimeoutCause(ctx, issuerTimeout, errIssuerHangs)
 	defer cancel()
+	began := time.Now()
 	keys, err := from.issue(limited)
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -108,11 +109,12 @@ func (k *issuedKeys) fetch(ctx context.Context, r *issueRequest, from *issuer) {
 	}
 	now := time.Now()
 	r.keys = keys
-	r.renewAt = now.Add(keysLast)
+	last := max(keysLast-now.Sub(began), keysLastAtLeast)
 	if life := keys.Expiration.Sub(now); life > 0 { // otherwise the server must judge them; see assumedLife
 		r.expiry = keys.Expiration
-		r.renewAt = now.Add(min(keysLast, life/2))
+		last = min(last, life/2)
 	}
+	r.renewAt = now.Add(last)
 	k.good = r
 }
 
