@@ -12,7 +12,7 @@ import (
 )
 
 // misplaced are secrets that have got into the wrong place.
-var misplaced = []string{pemText, strings.Repeat("eyJ.private/", 30)}
+var misplaced = []string{pemText, strings.Repeat("eyJ.private/", 30), strings.Repeat("eyJ.private", 15), strings.Repeat("MC4CAQAwBQYprivate/", 8)}
 
 // failsWithoutRepeating runs a command, and checks its error, if there is one.
 func failsWithoutRepeating(t *testing.T, stdin string, args ...string) (failed bool) {
@@ -34,9 +34,9 @@ func TestErrorsOmitLongInput(t *testing.T) {
 		quoted := strconv.Quote(text)
 		for command, inputs := range map[string][]string{
 			"txn": {text, "set k 1\n" + strings.TrimPrefix(text, "-----BEGIN PRIVATE KEY-----"), "set k " + quoted[:len(quoted)-1], "set k " + quoted + "x", "set k a " + quoted,
-				"put k " + quoted, quoted, "add k " + quoted, "if version k = " + quoted},
+				"set " + quoted + " 1\nset " + quoted + " 2", "put k " + quoted, quoted, "add k " + quoted, "if version k = " + quoted},
 			"txn --json": {text, quoted, "[" + quoted + "]", `[["add", "k", ` + quoted + "]]", "[[" + quoted + "]]"},
-			"import":     {text, `{"key":"k","value":"","lease":` + quoted + "}", `{"key":"k","value":"","ttl":` + quoted + "}", `{"key":"k","valueBase64":` + quoted + "}"},
+			"import":     {text, `{` + quoted + `:1}`, `{"key":"k","value":"","lease":` + quoted + "}", `{"key":"k","value":"","ttl":` + quoted + "}", `{"key":"k","valueBase64":` + strconv.Quote(text+"!") + "}"},
 		} {
 			for _, stdin := range inputs {
 				if !failsWithoutRepeating(t, stdin, append(strings.Fields(command), flags...)...) {
@@ -50,6 +50,8 @@ func TestErrorsOmitLongInput(t *testing.T) {
 	}
 	key := "tenants/" + strings.Repeat("long/", 20)
 	call(t, exitNotFound, key, append(flags, "get", key)...)
+	call(t, exitFailed, "/unmounted/"+key, "verify", "/unmounted/"+key)
+	call(t, exitUsage, `invalid operation "set ..."`, append(flags, "txn", "set config/service/greeting hello world")...)
 }
 
 // TestErrorsOmitLongSettings tries each flag of serve in a variable and in a file. The directory is

@@ -107,7 +107,7 @@ func (o *options) setTopKey(f *flag.FlagSet, key string, value any) error {
 func (o *options) setKey(f *flag.FlagSet, key, name string, value any) error {
 	one := f.Lookup(name)
 	if one == nil {
-		o.unknown = append(o.unknown, key)
+		o.unknown = append(o.unknown, cli.HideLong(key, key))
 		return nil
 	}
 	if client, ok := value.(map[string]any); ok && name == "discovery-endpoints" {
