@@ -82,6 +82,11 @@ func (t IndexedTable[T]) Get(ctx context.Context, key string, opts ...GetOption)
 	return t.records().Get(ctx, key, opts...)
 }
 
+// GetMany returns the entries for those keys that exist, by key, like Table.GetMany.
+func (t IndexedTable[T]) GetMany(ctx context.Context, keys ...string) (map[string]Entry[T], error) {
+	return t.records().GetMany(ctx, keys...)
+}
+
 // Scan yields the entries in r in key order, like Table.Scan.
 func (t IndexedTable[T]) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Entry[T], error] {
 	return t.records().Scan(ctx, r, opts...)
