@@ -1,0 +1,83 @@
+package client
+
+import (
+	"context"
+	"encoding/binary"
+	"net"
+	"sync/atomic"
+
+	"google.golang.org/grpc/credentials"
+)
+
+// This file finds out how many streams the other side allows on a connection, which gRPC does not
+// tell. A server announces that in its first frame; see RFC 9113, sections 3.4 and 6.5.
+
+// streamLimit is the number of streams for the latest connection of a link. It is 0 if there is no
+// limit, or if Config.DialOptions have replaced the transport's credentials.
+type streamLimit struct{ atomic.Uint32 }
+
+func (s *streamLimit) reachedBy(calls int) bool {
+	most := s.Load()
+	return most > 0 && int64(calls) >= int64(most)
+}
+
+// notingCreds sees the decrypted bytes of a connection.
+type notingCreds struct {
+	credentials.TransportCredentials
+	limit *streamLimit
+}
+
+func (n notingCreds) Clone() credentials.TransportCredentials {
+	return notingCreds{n.TransportCredentials.Clone(), n.limit}
+}
+
+func (n notingCreds) ClientHandshake(ctx context.Context, name string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	conn, info, err := n.TransportCredentials.ClientHandshake(ctx, name, raw)
+	if err != nil {
+		return nil, nil, err
+	}
+	return &notingConn{Conn: conn, limit: n.limit}, info, nil
+}
+
+type notingConn struct {
+	net.Conn
+	limit *streamLimit // nil after the first frame
+	first []byte       // what has arrived of that
+}
+
+func (c *notingConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if c.limit != nil {
+		c.first = append(c.first, b[:n]...)
+		if most, known := announcedStreams(c.first); known {
+			c.limit.Store(most)
+			c.limit = nil
+			c.first = nil
+		}
+	}
+	return n, err
+}
+
+// announcedStreams parses the beginning of what a server sends. known is false if it needs more.
+func announcedStreams(b []byte) (most uint32, known bool) {
+	const (
+		headerBytes, settingBytes           = 9, 6
+		settingsFrame, maxConcurrentStreams = 4, 3
+	)
+	if len(b) < headerBytes {
+		return 0, false
+	}
+	if b[3] != settingsFrame { // gRPC closes the connection
+		return 0, true
+	}
+	end := headerBytes + int(binary.BigEndian.Uint32(b)>>8)
+	if len(b) < end {
+		return 0, false
+	}
+	for s := b[headerBytes:end]; len(s) >= settingBytes; s = s[settingBytes:] {
+		if binary.BigEndian.Uint16(s) == maxConcurrentStreams {
+			most = binary.BigEndian.Uint32(s[2:])
+		}
+	}
+	return most, true
+}
