@@ -8,18 +8,15 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding"
-	"google.golang.org/grpc/metadata"
-	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/grpc/stats"
 	"google.golang.org/protobuf/proto"
 )
 
-// This file finds out how many bytes a call takes up on the wire. gRPC documents only one way to
-// learn that, a stats.Handler, which would slow down every call.
+// This file finds out how many bytes metadata and responses take up on the wire. A stats handler
+// learns the size of a response only after gRPC has queued it, which is too late to hold it back.
 
-// wireStream has the undocumented methods of gRPC's grpc.ServerTransportStream.
+// wireStream has the undocumented method of gRPC's grpc.ServerTransportStream.
 type wireStream interface {
-	ContentSubtype() string
-	HeaderWireLength() int // of the first frame
 	SendCompress() string
 }
 
@@ -47,31 +44,16 @@ func wireOf(ctx context.Context) wireStream {
 const fullFrame = 16 << 10
 
 // headerBytes returns the size of a call's metadata on the wire, or else a generous estimate.
-func headerBytes(ctx context.Context) (n int64) {
-	if s := wireOf(ctx); s != nil && s.HeaderWireLength() < fullFrame {
-		return int64(s.HeaderWireLength())
+func headerBytes(h *stats.InHeader) (n int64) {
+	if h.WireLength < fullFrame { // it covers only the first frame
+		return int64(h.WireLength)
 	}
-	md, _ := metadata.FromIncomingContext(ctx)
-	for key, values := range md {
+	for key, values := range h.Header {
 		for _, value := range values {
 			n += int64(len(key) + len(value))
 		}
 	}
 	return n * 4 / 3 // binary values travel in base64
-}
-
-// jsonBytes estimates the size of a request that has arrived as JSON, and returns 0 for any other.
-// It does not ask the application's codec, which may be unable to encode a request.
-func jsonBytes(ctx context.Context, m proto.Message) int64 {
-	const name = "json"
-	if encoding.GetCodec(name) == nil && encoding.GetCodecV2(name) == nil { // gRPC then decodes protobuf
-		return 0
-	}
-	if s := wireOf(ctx); s == nil || s.ContentSubtype() != name {
-		return 0
-	}
-	text, _ := protojson.MarshalOptions{UseProtoNames: true}.Marshal(m) // empty after an error
-	return int64(len(text))
 }
 
 // These are the longest times that gRPC needs for each byte of a response.
