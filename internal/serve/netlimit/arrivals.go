@@ -6,6 +6,10 @@ import "sync"
 // unknown method, or never received by their handler. This file keeps them from adding up. A call
 // is receiving while gRPC may hold its requests, and gRPC cannot hold bytes that arrived before the
 // oldest such call began.
+//
+// gRPC keeps accepting the requests of a call until it has written the call's status. So a write in
+// progress counts like a receiving call, and nothing is forgotten while a stream's status may wait
+// behind unread responses.
 
 // arrivals divides a connection's time into periods, and keeps the last two. A period lasts for at
 // least relieveEvery, and until no call of the period before it is receiving. The bytes of that
@@ -55,6 +59,12 @@ func (a *arrivals) advance(now int64) (most int64, advanced bool) {
 
 // forgetDropped subtracts the bytes that are too old to belong to a receiving call.
 func (c *conn) forgetDropped(now int64) {
+	if c.ending.Load() {
+		if c.unread.size() > 0 {
+			return
+		}
+		c.ending.Store(false)
+	}
 	counted := c.unfinished.size() // first, so that bytes that arrive from now on stay
 	if most, advanced := c.arrivals.advance(now); advanced && counted > most {
 		c.finished(counted - most)

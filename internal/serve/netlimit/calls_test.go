@@ -232,6 +232,57 @@ func TestHeldRequestsStayCounted(t *testing.T) {
 	}
 }
 
+// The end of a call waits behind its responses, and gRPC keeps accepting its requests until then.
+func TestRequestsAfterUnreadEndStayCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, cc := serveHandler(t, func(_ any, s grpc.ServerStream) error {
+			return s.SendMsg(wrapperspb.Bytes(make([]byte, 200_000)))
+		})
+		s, err := cc.NewStream(t.Context(), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/test/Talk")
+		for i := 0; i < 10 && err == nil; i++ {
+			time.Sleep(time.Second)
+			err = s.SendMsg(wrapperspb.Bytes(make([]byte, 100_000)))
+		}
+		if n := countedLater(l); err != nil || n < 1_000_000 {
+			t.Errorf("%d bytes are counted, want 1 MB: %v", n, err)
+		}
+		for err == nil {
+			err = s.RecvMsg(new(wrapperspb.BytesValue))
+		}
+		if n := countedLater(l); err != io.EOF || n != 0 {
+			t.Errorf("%d bytes are counted after the client has read the end: %v", n, err)
+		}
+	})
+}
+
+// gRPC cannot end a call while it cannot write.
+func TestRequestsDuringBlockedWriteStayCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := New(&pipes{}, 10)
+		client, server, _ := connectPipe(t, l)
+		server.arrivals.end(0) // the stream of connectPipe
+		go server.Write([]byte("x"))
+		synctest.Wait()
+		server.received(1 << 20)
+		if n := countedLater(l); n != 1<<20 {
+			t.Errorf("%d bytes are counted, want 1 MiB", n)
+		}
+		client.Read(make([]byte, 1))
+		if n := countedLater(l); n != 0 {
+			t.Errorf("%d bytes are counted after the write", n)
+		}
+	})
+}
+
+// countedLater returns the size of the incomplete requests, once l has forgotten all that it can.
+func countedLater(l *Listener) int64 {
+	for range 4 {
+		time.Sleep(relieveEvery)
+		l.judge()
+	}
+	return l.unfinished.Load()
+}
+
 // gRPC keeps the request of such a call twice: as it has arrived, and decoded.
 func TestCallsThatNeverEndCountTwice(t *testing.T) {
 	sweep.Heavy(t)
