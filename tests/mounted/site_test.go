@@ -39,12 +39,13 @@ type layout struct {
 type site struct {
 	layout
 	*appserver.App
-	t     *testing.T
-	addrs []string
-	cfgs  []replkv.Config
-	dbs   []*replkv.DB
-	srvs  []*grpc.Server
-	work  chan func(context.Context, *replkv.DB) error // what the next handler does
+	t      *testing.T
+	addrs  []string
+	cfgs   []replkv.Config
+	dbs    []*replkv.DB
+	srvs   []*grpc.Server
+	served map[int]<-chan error                         // the results of Serve, except for unlimited
+	work   chan func(context.Context, *replkv.DB) error // what the next handler does
 }
 
 func must(t *testing.T, err error) {
@@ -56,7 +57,7 @@ func must(t *testing.T, err error) {
 
 func (l layout) start(t *testing.T) *site {
 	s := &site{layout: l, App: appserver.New(t), t: t, dbs: make([]*replkv.DB, l.replicas), srvs: make([]*grpc.Server, l.replicas),
-		work: make(chan func(context.Context, *replkv.DB) error)}
+		served: make(map[int]<-chan error), work: make(chan func(context.Context, *replkv.DB) error)}
 	bucket := new(membucket.Bucket)
 	secret := rand.Text() + rand.Text()
 	var peers []string
@@ -116,7 +117,7 @@ func (s *site) open(i int) {
 		s.Serve(srv, cfg.Addr)
 	}
 	if s.ports != unlimited {
-		s.Serve(srv, s.addrs[i])
+		s.served[i] = s.Serve(srv, s.addrs[i])
 		return
 	}
 	l, err := s.Net.Listen(s.addrs[i])

@@ -52,11 +52,13 @@ func (a *App) Server(host string, db *replkv.DB, handle func(context.Context) er
 	return srv
 }
 
-// Serve lets srv serve at an address.
-func (a *App) Serve(srv *grpc.Server, addr string) {
+// Serve lets srv serve at an address. The channel receives the result of Serve.
+func (a *App) Serve(srv *grpc.Server, addr string) <-chan error {
 	l, err := a.Net.Listen(addr)
 	a.must(err)
-	go srv.Serve(replkv.LimitListener(l, 0))
+	served := make(chan error, 1)
+	go func() { served <- srv.Serve(replkv.LimitListener(l, 0)) }()
+	return served
 }
 
 // ownService borrows the generated code of gRPC's health service.
