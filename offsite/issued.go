@@ -101,7 +101,8 @@ func (k *issuedKeys) fetch(ctx context.Context, r *issueRequest, from *issuer) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	r.ended = true
-	if r.err = err; ctx.Err() != nil {
+	r.err = err
+	if ctx.Err() != nil {
 		r.err = errIssuerStopped
 	}
 	if r.err != nil {

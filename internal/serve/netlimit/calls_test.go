@@ -311,3 +311,33 @@ func BenchmarkSmallCalls(b *testing.B) {
 		}
 	})
 }
+
+func TestResponseAfterTheEndLeavesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, cc := serveEcho(t, onLarge(func(next func() (any, error)) (any, error) {
+			time.AfterFunc(time.Second, func() { next() })
+			return nil, errRefused
+		}))
+		if err := invoke(cc, "Echo", 50_000); status.Code(err) != codes.PermissionDenied {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * time.Second)
+		if n := l.unread.Load(); n != 0 {
+			t.Errorf("%d bytes of responses are still counted", n)
+		}
+	})
+}
+
+// A response that gRPC has dropped looks unread. The status of another call does not wait behind it.
+func TestUploadEndsBesideDroppedResponse(t *testing.T) {
+	_, server, ctx := connectPipe(t, New(&pipes{}, 10))
+	if err := server.answer(wrapperspb.Bytes(make([]byte, 1<<20))); err != nil {
+		t.Fatal(err)
+	}
+	upload := &call{Context: ctx, conn: server}
+	upload.begin(true)
+	upload.end()
+	if server.ending.Load() {
+		t.Error("the upload's dropped requests stay counted")
+	}
+}
