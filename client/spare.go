@@ -1,6 +1,10 @@
 package client
 
 import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/replkv/replkv/internal/base/wait"
@@ -10,10 +14,15 @@ import (
 // further calls wait, a round trip for each hundred.
 //
 // No call waits for a spare link, because the other side may allow no further connection, or give it
-// to a member that does not work. gRPC closes the connection after half an hour without calls.
+// to a member that does not work.
 
-// mostSpares limits the spare links of an endpoint.
-const mostSpares = 32
+const (
+	// mostSpares limits the spare links of an endpoint.
+	mostSpares = 32
+	// spareIdleTime is after how long gRPC closes one without calls. A NAT or a balancer may forget an
+	// idle connection without saying so.
+	spareIdleTime = 30 * time.Second
+)
 
 // spares is the state of an endpoint's search for spare links.
 type spares struct {
@@ -22,7 +31,7 @@ type spares struct {
 }
 
 // fullLocked reports whether gRPC would make a further call on l wait for a stream.
-func (l *link) fullLocked() bool { return l.limit.reachedBy(l.calls) }
+func (l *link) fullLocked() bool { return !l.other.allows(l.calls + 1) }
 
 // spareLocked returns the link with the fewest calls. If even that is full, it tries to add one, and
 // also returns a channel that is closed if that succeeds.
@@ -48,7 +57,7 @@ func (e *endpoint) spareLocked() (best *link, added <-chan struct{}) {
 		e.spares.added = make(chan struct{})
 	}
 	if !e.spares.adding {
-		if fresh, err := e.dialTrialLocked(); err == nil {
+		if fresh, err := e.dialTrialLocked(grpc.WithIdleTimeout(spareIdleTime)); err == nil {
 			e.spares.adding = true
 			go e.addSpare(fresh)
 		}
@@ -56,10 +65,22 @@ func (e *endpoint) spareLocked() (best *link, added <-chan struct{}) {
 	return best, e.spares.added
 }
 
-// addSpare makes fresh a spare link if it answers a probe. That has no caller's values, so that no
-// user depends on the rights of another.
+// servesLike reports whether l can take the calls of main. Its probe has no caller's values, so that
+// no user depends on the rights of another. A server may refuse such a probe, but so would a member
+// that has not joined. A refusal therefore counts only from the address of main.
+func (l *link) servesLike(main *link) bool {
+	if l.connect(l.e.c.ctx, connectPatience) != nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(l.e.c.ctx, connectPatience)
+	defer cancel()
+	err := l.probe(ctx)
+	return err == nil || isRefusal(err) && l.other.addr.Load() == main.other.addr.Load()
+}
+
+// addSpare makes fresh a spare link if it answers a probe.
 func (e *endpoint) addSpare(fresh *link) {
-	works := fresh.connect(e.c.ctx, connectPatience) == nil && fresh.works(e.c.ctx, connectPatience)
+	works := fresh.servesLike(e.link())
 	e.change(func() {
 		fresh.calls--
 		if works {

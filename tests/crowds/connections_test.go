@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/client"
@@ -18,16 +21,17 @@ import (
 const streams = 10
 
 // behindProxy serves a store at the host "member", and one that has not joined at "newcomer".
-func behindProxy(t *testing.T, trip time.Duration) *front {
+func behindProxy(t *testing.T, trip time.Duration, opts ...grpc.ServerOption) *front {
+	opts = append(opts, grpc.MaxConcurrentStreams(streams))
 	f := newFront(t, trip)
 	db := replkvtest.Open(t)
 	must(t, errOf(db.Set(t.Context(), "k", nil)))
-	f.serve("member", db, grpc.MaxConcurrentStreams(streams))
+	f.serve("member", db, opts...)
 	newcomer, err := replkv.Open(replkv.Config{Dir: t.TempDir(), ID: "new", Addr: "new:1", Join: []string{"old:1"}, InsecurePeers: true,
 		Dial: func(context.Context, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }})
 	must(t, err)
 	t.Cleanup(func() { newcomer.Close() })
-	f.serve("newcomer", newcomer, grpc.MaxConcurrentStreams(streams))
+	f.serve("newcomer", newcomer, opts...)
 	return f
 }
 
@@ -60,9 +64,58 @@ func TestConnectionsFollowTheAnnouncedLimit(t *testing.T) {
 				if n := f.net.Conns(); n != c.connections {
 					t.Errorf("%d connections, want %d", n, c.connections)
 				}
+				time.Sleep(time.Minute)
+				if n := f.net.Conns(); n != 1 {
+					t.Errorf("%d connections are left after a minute without calls", n)
+				}
 			})
 		})
 	}
+}
+
+// TestRefusedProbeProvesLittle uses servers that refuse calls without metadata.
+func TestRefusedProbeProvesLittle(t *testing.T) {
+	const trip = 20 * time.Millisecond
+	strict := grpc.UnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+		if len(metadata.ValueFromIncomingContext(ctx, "request")) == 0 {
+			return nil, status.Error(codes.Unauthenticated, "no user")
+		}
+		return next(ctx, req)
+	})
+	for further, want := range map[string]time.Duration{"member": trip, "newcomer": 2 * trip} {
+		synctest.Test(t, func(t *testing.T) {
+			store := behindProxy(t, trip, strict).client("member", further)
+			crowd(t, 1, get(store))
+			var took time.Duration
+			for range 5 {
+				took = crowd(t, 2*streams, get(store))
+			}
+			if took != want {
+				t.Errorf("with further connections to the %s, the calls take %v, want %v", further, took, want)
+			}
+		})
+	}
+}
+
+// TestFurtherConnectionsKeepTheOptions changes the slice of options after Dial.
+func TestFurtherConnectionsKeepTheOptions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := behindProxy(t, 20*time.Millisecond)
+		opts := []grpc.DialOption{grpc.WithContextDialer(f.net.Dialer(caller)), grpc.EmptyDialOption{}}
+		store, err := client.Dial(client.Config{Endpoints: []string{"passthrough:///member:1"}, Insecure: true, DialOptions: opts})
+		must(t, err)
+		defer store.Close()
+		opts[1] = grpc.WithUnaryInterceptor(func(context.Context, string, any, any, *grpc.ClientConn, grpc.UnaryInvoker, ...grpc.CallOption) error {
+			t.Error("the interceptor of another client has run")
+			return nil
+		})
+		for range 5 {
+			crowd(t, 2*streams, get(store))
+		}
+		if n := f.net.Conns(); n != 2 {
+			t.Errorf("%d connections, want 2", n)
+		}
+	})
 }
 
 func TestKeepAliveOvertakesACrowd(t *testing.T) {
@@ -83,6 +136,30 @@ func TestKeepAliveOvertakesACrowd(t *testing.T) {
 		crowd(t, 20*streams, get(store))
 		if d := <-took; d > 5*trip {
 			t.Errorf("the keep-alive has taken %v", d)
+		}
+	})
+}
+
+func TestKeepAliveFollowsOtherCalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		members := replkvtest.NewCluster(t, 3)
+		members.Lead(2)
+		f := newFront(t, 10*time.Millisecond)
+		f.serve("a", members.DB(0))
+		f.serve("b", members.DB(1))
+		store, err := client.Dial(client.Config{Endpoints: []string{"passthrough:///a:1", "passthrough:///b:1"}, Insecure: true,
+			DialOptions: []grpc.DialOption{grpc.WithContextDialer(f.net.Dialer(caller))}})
+		must(t, err)
+		defer store.Close()
+		lease, err := store.Grant(t.Context(), time.Minute)
+		must(t, err)
+		members.Partition([]int{0}, []int{1, 2})
+		defer members.Heal()
+		go store.Revision(t.Context()) // it leaves after about two seconds
+		time.Sleep(1500 * time.Millisecond)
+		took := crowd(t, 1, func(ctx context.Context) error { return errOf(store.KeepAliveOnce(ctx, lease)) })
+		if took > time.Second {
+			t.Errorf("the keep-alive has taken %v", took)
 		}
 	})
 }

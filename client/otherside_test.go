@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"io"
 	"net"
+	"sync/atomic"
 	"testing"
 	"testing/iotest"
 )
@@ -27,7 +28,7 @@ func TestStreamLimitIsNoted(t *testing.T) {
 		"HTTP/1.1 400 Bad Request":                  0,
 	} {
 		for _, pieces := range []func(io.Reader) io.Reader{iotest.OneByteReader, iotest.DataErrReader} {
-			limit := new(streamLimit)
+			limit := new(atomic.Uint32)
 			limit.Store(7) // of an earlier connection
 			got, err := io.ReadAll(&notingConn{Conn: readingConn{from: pieces(bytes.NewBufferString(sent))}, limit: limit})
 			if err != nil || string(got) != sent || limit.Load() != want {

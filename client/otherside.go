@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"encoding/binary"
+	"fmt"
 	"net"
 	"sync/atomic"
 
@@ -12,23 +13,26 @@ import (
 // This file finds out how many streams the other side allows on a connection, which gRPC does not
 // tell. A server announces that in its first frame; see RFC 9113, sections 3.4 and 6.5.
 
-// streamLimit is the number of streams for the latest connection of a link. It is 0 if there is no
-// limit, or if Config.DialOptions have replaced the transport's credentials.
-type streamLimit struct{ atomic.Uint32 }
+// otherSide describes the latest connection of a link. It stays empty if Config.DialOptions have
+// replaced the transport's credentials.
+type otherSide struct {
+	streams atomic.Uint32 // 0 if there is no limit
+	addr    atomic.Value  // a string
+}
 
-func (s *streamLimit) reachedBy(calls int) bool {
-	most := s.Load()
-	return most > 0 && int64(calls) >= int64(most)
+func (o *otherSide) allows(streams int) bool {
+	most := o.streams.Load()
+	return most == 0 || int64(streams) <= int64(most)
 }
 
 // notingCreds sees the decrypted bytes of a connection.
 type notingCreds struct {
 	credentials.TransportCredentials
-	limit *streamLimit
+	other *otherSide
 }
 
 func (n notingCreds) Clone() credentials.TransportCredentials {
-	return notingCreds{n.TransportCredentials.Clone(), n.limit}
+	return notingCreds{n.TransportCredentials.Clone(), n.other}
 }
 
 func (n notingCreds) ClientHandshake(ctx context.Context, name string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
@@ -36,13 +40,14 @@ func (n notingCreds) ClientHandshake(ctx context.Context, name string, raw net.C
 	if err != nil {
 		return nil, nil, err
 	}
-	return &notingConn{Conn: conn, limit: n.limit}, info, nil
+	n.other.addr.Store(fmt.Sprint(raw.RemoteAddr()))
+	return &notingConn{Conn: conn, limit: &n.other.streams}, info, nil
 }
 
 type notingConn struct {
 	net.Conn
-	limit *streamLimit // nil after the first frame
-	first []byte       // what has arrived of that
+	limit *atomic.Uint32 // nil after the first frame
+	first []byte         // what has arrived of that
 }
 
 func (c *notingConn) Read(b []byte) (int, error) {
