@@ -92,6 +92,7 @@ func (s *scene) exceedQuota() (end func()) {
 		check(s.t, err)
 		time.Sleep(time.Second)
 	}
+	check(s.t, second(s.DB(0).Revision(s.t.Context()))) // a follower learns of the quota from the leader's next answer
 	return func() {
 		deleted, err := s.DB(2).DeleteRange(s.t.Context(), kv.Prefix("ballast/"))
 		check(s.t, err)
