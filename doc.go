@@ -73,6 +73,7 @@
 //
 // Package [github.com/replkv/replkv/client] has nearly the same methods as [DB], for programs that do not embed a member. Both implement
 // [KV]. With a secret, each member serves them on its own port. [DB.RegisterClient] serves them on your gRPC server.
+// [DB.ServeHTTPS] and [DB.ClientHandler] serve keys to curl and other clients of HTTP.
 //
 // # Operate it
 //

@@ -9,6 +9,8 @@ import (
 	"log"
 	"log/slog"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -382,6 +384,47 @@ func ExampleAuthorize() {
 	// Output:
 	// <nil>
 	// true
+}
+
+type userKey struct{}
+
+// signedIn stands for the application's authentication.
+func signedIn(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if user, password, _ := r.BasicAuth(); user == "alice" && password == "open sesame" {
+			r = r.WithContext(context.WithValue(r.Context(), userKey{}, user))
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// Without Authorize, every caller may read and write all keys. Here, each user gets only their own.
+func ExampleDB_ClientHandler() {
+	dir, remove := tempDir()
+	defer remove()
+	db, err := replkv.Open(replkv.Config{Dir: dir})
+	check(err)
+	defer db.Close()
+	mux := http.NewServeMux()
+
+	keys := db.ClientHandler(replkv.Authorize(func(ctx context.Context, a replkv.Access) error {
+		if user, _ := ctx.Value(userKey{}).(string); user == "" || !a.Within(replkv.Prefix(user+"/")) {
+			return errors.New("only the keys below your name")
+		}
+		return nil
+	}))
+	mux.Handle("/store/", http.StripPrefix("/store", signedIn(keys)))
+
+	for _, key := range []string{"alice/colour", "bob/colour"} {
+		req := httptest.NewRequest(http.MethodPut, "/store/v1/keys/"+key, strings.NewReader("green"))
+		req.SetBasicAuth("alice", "open sesame")
+		answer := httptest.NewRecorder()
+		mux.ServeHTTP(answer, req)
+		fmt.Println(key, answer.Code)
+	}
+	// Output:
+	// alice/colour 200
+	// bob/colour 403
 }
 
 // Get returns ErrNotFound for a key that does not exist. Deleting such a key is no error.

@@ -13,7 +13,7 @@ type flagGroup struct{ title, flags string }
 
 var serveFlagGroups = []flagGroup{
 	{"Most members need only these", "dir peers join voters secret-file id config"},
-	{"Addresses", "addr listen cluster-token"},
+	{"Addresses", "addr listen http cluster-token"},
 	{"Monitoring", "metrics status-page status-keys log-level"},
 	{"Continuous backup", "archive encrypt-to archive-retention archive-max-loss archive-restore identity timeline archive-unencrypted"},
 	{"Access", "refused-credentials ca cert key client-ca operators crl insecure"},

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -32,7 +33,8 @@ logs. To lock it out before it expires, add the name to the file of "replkv serv
 For a client in another language or for grpcurl, give --pem. The command then writes three files that
 every gRPC library takes: ca.crt, client.crt and client.key. Such a client must ask for the server name
 ` + secret.ServerName + `, whichever member it connects to. To test the files, give them to any command
-as --ca, --cert and --key.
+as --ca, --cert and --key. The same files work for curl and the port of "replkv serve --http", which
+needs no special server name.
 
 While you replace the secret, issue with NEW,OLD in that order. A credential from OLD alone does not
 trust a member that uses NEW, and the first secret signs the certificate of --pem.
@@ -148,7 +150,17 @@ func (a *app) issuePEM(authorities *secret.Authorities, rights secret.Rights, di
 		return a.printJSON(map[string]any{"ca": ca, "cert": cert, "key": key, "server_name": secret.ServerName, "name": rights.Name, "expires": rights.Expires})
 	}
 	_, err = fmt.Fprintf(a.out, "wrote ca.crt, client.crt and client.key to %q; connect with the server name %s\n", dir, secret.ServerName)
+	if readable := slices.Concat(rights.Write, rights.Read); err == nil && len(readable) > 0 {
+		_, err = fmt.Fprintf(a.out, "to list keys over HTTPS, replace HOST:PORT with the --http of a member:\n  %s\n", curlCommand(ca, cert, key, readable[0]))
+	}
 	return err
+}
+
+// curlCommand returns the command that lists a prefix with a credential.
+func curlCommand(ca, cert, key, prefix string) string {
+	cert = strings.NewReplacer(`\`, `\\`, ":", `\:`).Replace(cert) // for curl, a colon begins the password
+	list := "https://HOST:PORT/v1/keys?prefix=" + strings.ReplaceAll(url.QueryEscape(prefix), "%2F", "/")
+	return fmt.Sprintf("curl --cacert %s --cert %s --key %s %s", shellWord(ca), shellWord(cert), shellWord(key), shellWord(list))
 }
 
 // prefixes checks the values of --read or --write. An empty one is refused, because an unset

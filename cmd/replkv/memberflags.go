@@ -174,17 +174,21 @@ func (m *member) listenAddr(insecure bool) string {
 	return cmp.Or(m.listen, peerlist.ListenAddr(m.addr, insecure))
 }
 
-// bind opens the member's port before the member starts serving. Port 0 means any free port. Like the library, it waits for
-// the address of a member that has run before, or has --voters.
-func (m *member) bind(cfg *replkv.Config) (net.Listener, error) {
-	addr := m.listenAddr(cfg.InsecurePeers)
-	host, port, _ := net.SplitHostPort(m.addr)
+// listenOn opens a port. If it is patient, then like the library, it waits for the address of a member that has run before, or has --voters.
+func (m *member) listenOn(addr string, cfg *replkv.Config, patient bool) (net.Listener, error) {
 	l, err := net.Listen("tcp", addr)
-	switch {
-	case dial.MayComeLate(err) && port != "0" && (m.voters > 0 || datadir.OwnerID(disk.Default, cfg.Dir) != ""):
+	if dial.MayComeLate(err) && patient && (m.voters > 0 || datadir.OwnerID(disk.Default, cfg.Dir) != "") {
 		m.log.Warn("cannot listen yet; trying again", "error", err)
 		return dial.ListenLate(addr, err), nil
-	case err != nil:
+	}
+	return l, err
+}
+
+// bind opens the member's port before the member starts serving. Port 0 means any free port.
+func (m *member) bind(cfg *replkv.Config) (net.Listener, error) {
+	host, port, _ := net.SplitHostPort(m.addr)
+	l, err := m.listenOn(m.listenAddr(cfg.InsecurePeers), cfg, port != "0")
+	if err != nil {
 		return nil, err
 	}
 	if port == "0" {

@@ -7,6 +7,7 @@ import (
 	"log"
 	"log/slog"
 	"math/rand/v2"
+	"net"
 	"os"
 	"testing"
 	"time"
@@ -36,6 +37,13 @@ func runMember(dir string) {
 		log.Fatal(err)
 	}
 	defer db.Close()
+	if addr := os.Getenv("MEMBER_HTTPS"); addr != "" {
+		l, err := net.Listen("tcp", addr)
+		if err != nil {
+			log.Fatal(err)
+		}
+		go db.ServeHTTPS(l)
+	}
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		answer, err := obey(db, lines.Text())
 		if err != nil {

@@ -13,6 +13,7 @@ import (
 	"encoding/hex"
 	"encoding/pem"
 	"fmt"
+	"net"
 	"regexp"
 )
 
@@ -84,6 +85,23 @@ func (a *Authorities) withServerName(other func(*tls.ClientHelloInfo) (*tls.Cert
 		}
 		return other(hello)
 	}
+}
+
+// ForAnyName is a GetCertificate for clients of HTTP, which check the host of their URL and can seldom be told another
+// name. The authority alone proves that the server is a member, so the name may be whatever the client asks for.
+func (a *Authorities) ForAnyName(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+	template := x509.Certificate{Subject: pkix.Name{CommonName: ServerName}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback}} // for a forwarded port
+	if ip := net.ParseIP(hello.ServerName); ip != nil {
+		template.IPAddresses = append(template.IPAddresses, ip)
+	} else if hello.ServerName != "" {
+		template.DNSNames = []string{hello.ServerName}
+	}
+	if local, ok := hello.Conn.LocalAddr().(*net.TCPAddr); ok { // most clients send no name if their URL has an address
+		template.IPAddresses = append(template.IPAddresses, local.IP)
+	}
+	own := issued{by: a.derived[0].pemServers, newKey: newP256Key, template: template}
+	return own.get()
 }
 
 // deriveP256 returns the authority of a secret for "servers" or for "clients". Its key and its

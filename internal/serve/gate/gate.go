@@ -30,6 +30,7 @@ const interval = time.Second
 // Gate is safe for concurrent use.
 type Gate struct {
 	server  *tls.Config
+	anyName func(*tls.ClientHelloInfo) (*tls.Certificate, error)
 	file    string // of refused names, or ""
 	refused atomic.Pointer[[]string]
 	rights  sync.Map // the *secret.Rights for the *x509.Certificate of each connection, because each operation of a batch needs them
@@ -45,6 +46,7 @@ type Gate struct {
 func New(a *secret.Authorities, id, file string, log *slog.Logger) (*Gate, error) {
 	g := &Gate{file: file, conns: map[*conn]bool{}, first: make(chan struct{}, 1), expiring: expiring{log: log, byName: map[string]lateUse{}}}
 	g.server = a.Server(id, g.admits)
+	g.anyName = a.ForAnyName
 	var names []string
 	var err error
 	if file != "" {
@@ -159,12 +161,35 @@ func (t tracking) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 	if err != nil {
 		return nil, nil, err
 	}
-	cert := auth.(credentials.TLSInfo).State.PeerCertificates[0]
+	if c := t.gate.track(secured, raw, auth.(credentials.TLSInfo)); c != nil {
+		return c, auth, nil
+	}
+	return secured, auth, nil
+}
+
+// HTTPS returns the configuration of a server that admits the same callers as Credentials. It must
+// pass their connections to Track.
+func (g *Gate) HTTPS() *tls.Config {
+	cfg := g.server.Clone()
+	cfg.GetCertificate = g.anyName
+	return cfg
+}
+
+// Track lets Run close a connection that has passed its handshake, until forget is called.
+func (g *Gate) Track(secured *tls.Conn) (forget func()) {
+	if c := g.track(secured, secured.NetConn(), credentials.TLSInfo{State: secured.ConnectionState()}); c != nil {
+		return func() { g.forget(c) }
+	}
+	return func() {}
+}
+
+// track returns nil for a holder of the secret.
+func (g *Gate) track(secured, raw net.Conn, auth credentials.TLSInfo) *conn {
+	cert := auth.State.PeerCertificates[0]
 	rights := secret.RightsOf(cert)
 	if rights == nil {
-		return secured, auth, nil
+		return nil
 	}
-	g := t.gate
 	c := &conn{secured, raw, &peer.Peer{Addr: raw.RemoteAddr(), AuthInfo: auth}, cert, rights, g}
 	g.rights.Store(cert, rights)
 	g.expiring.use(rights)
@@ -177,5 +202,5 @@ func (t tracking) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 		default:
 		}
 	}
-	return c, auth, nil
+	return c
 }

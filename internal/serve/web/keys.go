@@ -1,0 +1,145 @@
+package web
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"net/http"
+	"strconv"
+
+	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/kv"
+)
+
+// This file has the routes of a single key.
+
+func (c *call) get(req request) error {
+	hold := c.link.forAnswer()
+	defer hold.release()
+	var item kv.Item
+	err := hold.fill(c.ctx, func() (need int, err error) {
+		found, err := c.Store.Get(c.ctx, req.key)
+		if c.r.Method != http.MethodHead && !hold.resize(len(found.Value)) {
+			return len(found.Value), nil
+		}
+		item = found
+		return 0, err
+	})
+	if err == nil || (errors.Is(err, kv.ErrNotFound) && !errors.Is(err, kv.ErrPermissionDenied)) {
+		c.w.Header().Set("Replkv-Revision", strconv.FormatInt(int64(item.ModRevision), 10))
+	}
+	if err != nil {
+		return err
+	}
+	c.w.Header().Set("Content-Type", "application/octet-stream")
+	c.w.Header().Set("Content-Length", strconv.Itoa(len(item.Value)))
+	if c.r.Method != http.MethodHead {
+		_, _ = hold.writer(c.w).Write(item.Value) // it fails only if the caller has gone
+	}
+	return nil
+}
+
+func (c *call) put(req request) error {
+	hold := c.link.forUpload()
+	defer hold.release()
+	value, err := c.readBody(hold)
+	if err != nil {
+		return err
+	}
+	res, err := c.Store.Set(c.ctx, &replkvv1.SetRequest{Key: []byte(req.key), Value: value, TtlMs: req.ttl.Milliseconds(), Condition: req.condition})
+	if err != nil {
+		return err
+	}
+	hold.release()
+	answer(c.w, http.StatusOK, struct {
+		Revision int64 `json:"revision"`
+	}{res.GetRevision()})
+	return nil
+}
+
+func (c *call) delete(req request) error {
+	res, err := c.Store.Delete(c.ctx, &replkvv1.DeleteRequest{Key: []byte(req.key), Condition: req.condition})
+	if err != nil {
+		return err
+	}
+	answer(c.w, http.StatusOK, struct {
+		Deleted  int64 `json:"deleted"`
+		Revision int64 `json:"revision"`
+	}{res.GetDeleted(), res.GetRevision()})
+	return nil
+}
+
+// firstChunks is how much of a body without a length is read before it needs room.
+const firstChunks = 2 << 10
+
+// readBody waits for room before it reads a large body, which stays in the network meanwhile.
+func (c *call) readBody(hold *hold) ([]byte, error) {
+	if c.r.ContentLength > int64(c.ValueBytes) {
+		return nil, c.tooLarge()
+	}
+	var body bytes.Buffer
+	size := int(c.r.ContentLength)
+	if size < 0 { // it comes in chunks, and is probably small
+		if err := c.readUpTo(&body, c.r.Body, firstChunks); err != nil || body.Len() <= firstChunks {
+			return body.Bytes(), err
+		}
+		size = c.ValueBytes
+	}
+	if err := hold.await(c.ctx, size); err != nil {
+		return nil, err
+	}
+	if hold != nil { // without a limit, the memory must follow the bytes that have really arrived
+		body = *bytes.NewBuffer(append(make([]byte, 0, max(size, body.Len())+1+bytes.MinRead), body.Bytes()...))
+	}
+	err := c.readUpTo(&body, hold.reader(c.r.Body), c.ValueBytes)
+	hold.rest()
+	return body.Bytes(), err
+}
+
+// readUpTo reads until the body has ended, or has more than limit bytes.
+func (c *call) readUpTo(body *bytes.Buffer, from io.Reader, limit int) error {
+	c.bodyBegun = true
+	_, err := body.ReadFrom(io.LimitReader(from, int64(limit+1-body.Len())))
+	if body.Len() <= limit {
+		c.link.received()
+	}
+	if own, ok := errors.AsType[*http.MaxBytesError](err); ok {
+		return refuse(kv.ErrTooLarge, "this server accepts at most %d bytes", own.Limit)
+	}
+	switch {
+	case err != nil:
+		return invalid("the body is incomplete: %v", err)
+	case body.Len() > c.ValueBytes:
+		return c.tooLarge()
+	}
+	return nil
+}
+
+func (c *call) tooLarge() error {
+	return refuse(kv.ErrTooLarge, "the value has more than %d bytes (MaxValueBytes)", c.ValueBytes)
+}
+
+func (c *call) hasBody() bool {
+	if c.r.ContentLength >= 0 {
+		return c.r.ContentLength > 0
+	}
+	c.bodyBegun = true
+	n, _ := io.CopyN(io.Discard, c.r.Body, 1)
+	return n > 0
+}
+
+// mostSkipped limits how much of a refused body is read.
+const mostSkipped = 64 << 20
+
+// skipBody reads the rest of a refused body. Many clients send all of it before they read the
+// answer, and would see only a broken connection.
+func (c *call) skipBody() {
+	if c.r.ContentLength == 0 || (!c.bodyBegun && c.r.Header.Get("Expect") != "") { // such a client waits before it sends
+		return
+	}
+	var err error
+	for skipped := 0; err == nil && skipped < mostSkipped; skipped += small {
+		_, err = io.CopyN(io.Discard, c.r.Body, small)
+		c.link.received()
+	}
+}

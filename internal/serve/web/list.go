@@ -1,0 +1,173 @@
+package web
+
+import (
+	"bufio"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+	"unicode/utf8"
+
+	"github.com/replkv/replkv/internal/base/audit"
+	"github.com/replkv/replkv/kv"
+)
+
+const (
+	// pageItems and pageBytes limit a page, which has at least one item.
+	pageItems, pageBytes = audit.ManyKeys, 1 << 20
+	// itemBytes is about how much memory an item takes besides its key and its value.
+	itemBytes = 128
+	// longestWait is below the minute that proxies commonly allow.
+	longestWait = 50 * time.Second
+)
+
+type page struct {
+	revision kv.Revision
+	items    []kv.Item
+	more     bool
+}
+
+func (c *call) list(req request) error {
+	keys := req.from.keys()
+	if req.wait != nil {
+		if err := c.awaitChange(keys, *req.wait); err != nil {
+			return err
+		}
+	}
+	hold := c.link.forAnswer()
+	defer hold.release()
+	var p page
+	err := hold.fill(c.ctx, func() (need int, err error) {
+		p, need, err = c.scan(req.from, hold)
+		return need, err
+	})
+	if err != nil {
+		return err
+	}
+	logged := len(p.items) >= audit.ManyKeys || req.from == cursor{} // by the Scan
+	if p.more && !logged {
+		c.Audit.Record(c.ctx, audit.Bulk, "range read", "op", "Scan", "keys", keys)
+	}
+	c.w.Header().Set("Content-Type", "application/json")
+	p.write(bufio.NewWriter(hold.writer(c.w)), req.from.prefix)
+	return nil
+}
+
+// scan returns a page, or else how much room it needs for that.
+func (c *call) scan(from cursor, hold *hold) (p page, need int, _ error) {
+	opts := []kv.ScanOption{kv.Limit(pageItems + 1), kv.ReadAt(&p.revision)}
+	if from.revision != 0 {
+		opts = append(opts, kv.AtRevision(from.revision))
+	}
+	size := 0
+	for item, err := range c.Store.Scan(c.ctx, from.keys(), opts...) {
+		if err != nil {
+			return page{}, 0, err
+		}
+		grown := size + len(item.Key) + len(item.Value) + itemBytes
+		if len(p.items) == pageItems || (grown > pageBytes && size > 0) {
+			p.more = true
+			break
+		}
+		size = grown
+		if !hold.cover(size) {
+			return page{}, max(size, pageBytes), nil
+		}
+		p.items = append(p.items, item)
+	}
+	hold.resize(size)
+	return p, 0, nil
+}
+
+var errUnchanged = errors.New("nothing has changed")
+
+// awaitChange returns nil when it is time to list the keys.
+func (c *call) awaitChange(keys kv.Range, after kv.Revision) error {
+	ctx, end := context.WithCancelCause(c.ctx) // with a deadline, the watch would wait that long for a leader
+	defer end(nil)
+	defer time.AfterFunc(longestWait, func() { end(errUnchanged) }).Stop()
+	stop := func() { end(kv.ErrClosed) }
+	defer context.AfterFunc(c.Stopping, stop)()
+	if srv, ok := ctx.Value(http.ServerContextKey).(*http.Server); ok {
+		defer context.AfterFunc(c.shutdownOf(srv), stop)()
+		if srv.WriteTimeout > 0 { // it has begun with the request
+			_ = http.NewResponseController(c.w).SetWriteDeadline(time.Now().Add(longestWait + srv.WriteTimeout)) // a wrapper may hide the method
+		}
+	}
+	for _, err := range c.Store.Watch(ctx, keys, kv.AfterRevision(after)) {
+		switch cause := context.Cause(ctx); {
+		case err == nil, errors.Is(err, kv.ErrCompacted), cause == errUnchanged:
+			return nil
+		case cause == kv.ErrClosed:
+			return refuse(cause, "this member is stopping")
+		}
+		return err
+	}
+	return nil
+}
+
+// shutdownOf returns a context that is done once Shutdown has been called, which waits for all requests.
+func (h *Handler) shutdownOf(srv *http.Server) context.Context {
+	known, ok := h.shutdowns.Load(srv)
+	if !ok {
+		ctx, cancel := context.WithCancel(context.Background())
+		srv.RegisterOnShutdown(cancel)
+		known, _ = h.shutdowns.LoadOrStore(srv, ctx)
+	}
+	return known.(context.Context)
+}
+
+// write sends the page as JSON. It encodes piece by piece, because escapes can make a value six times
+// as long. Its writes fail only if the caller has gone.
+func (p *page) write(w *bufio.Writer, prefix string) {
+	fmt.Fprintf(w, `{"revision":%d,"items":[`, p.revision)
+	for i, item := range p.items {
+		if i > 0 {
+			w.WriteByte(',')
+		}
+		w.WriteByte('{')
+		writeField(w, "key", []byte(item.Key))
+		writeField(w, "value", item.Value)
+		fmt.Fprintf(w, `"revision":%d}`, item.ModRevision)
+	}
+	w.WriteByte(']')
+	if p.more {
+		fmt.Fprintf(w, `,"next":"%s"`, cursor{prefix, p.revision, p.items[len(p.items)-1].Key}.next())
+	}
+	w.WriteString("}\n")
+	w.Flush()
+}
+
+// writeField writes a field and a comma, with the names of an export.
+func writeField(w *bufio.Writer, name string, data []byte) {
+	w.WriteByte('"')
+	w.WriteString(name)
+	if utf8.Valid(data) {
+		w.WriteString(`":"`)
+		writeText(w, data)
+	} else {
+		w.WriteString(`Base64":"`)
+		encoder := base64.NewEncoder(base64.StdEncoding, w)
+		encoder.Write(data)
+		encoder.Close()
+	}
+	w.WriteString(`",`)
+}
+
+// writeText writes the inside of a string of JSON.
+func writeText(w *bufio.Writer, text []byte) {
+	for len(text) > 0 {
+		n := min(len(text), 2<<10)
+		for n < len(text) && !utf8.RuneStart(text[n]) {
+			n++
+		}
+		quoted, _ := json.Marshal(string(text[:n])) // a string cannot fail
+		if _, err := w.Write(quoted[1 : len(quoted)-1]); err != nil {
+			return
+		}
+		text = text[n:]
+	}
+}
