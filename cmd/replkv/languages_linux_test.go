@@ -20,11 +20,23 @@ import (
 // overloaded machine.
 const languagesTimeout = 5 * time.Minute
 
-// languagesPage runs the commands of docs/other-languages.md in a copy of the files that they need.
+// languagesPage runs the commands of a page of the manual in a directory of its own.
 type languagesPage struct {
 	*testing.T
 	text, dir string
 	env       []string
+}
+
+func openPage(t *testing.T, name string) *languagesPage {
+	t.Helper()
+	if os.Getenv("REPLKV_LANGUAGES") == "" {
+		t.Skip("run .ci/run languages, which installs what this test needs")
+	}
+	p := &languagesPage{T: t, dir: t.TempDir()}
+	text, err := os.ReadFile("../../docs/" + name)
+	p.must(err)
+	p.text = string(text)
+	return p
 }
 
 func (p *languagesPage) must(err error) {
@@ -38,11 +50,17 @@ func (p *languagesPage) must(err error) {
 // packages.
 func (p *languagesPage) block(heading string) []string {
 	p.Helper()
-	m := regexp.MustCompile("(?s)# " + regexp.QuoteMeta(heading) + "\n.*?```sh\n(.*?)\n```").FindStringSubmatch(p.text)
+	return slices.DeleteFunc(strings.Split(p.code(heading, "sh"), "\n"), func(line string) bool { return strings.HasPrefix(line, "sudo apt-get ") })
+}
+
+// code returns the first block in a language after a heading.
+func (p *languagesPage) code(heading, language string) string {
+	p.Helper()
+	m := regexp.MustCompile("(?s)# " + regexp.QuoteMeta(heading) + "\n.*?```" + language + "\n(.*?)\n```").FindStringSubmatch(p.text)
 	if m == nil {
-		p.Fatalf("the page has no commands under %q", heading)
+		p.Fatalf("the page has no block of %s under %q", language, heading)
 	}
-	return slices.DeleteFunc(strings.Split(m[1], "\n"), func(line string) bool { return strings.HasPrefix(line, "sudo apt-get ") })
+	return m[1]
 }
 
 func (p *languagesPage) shell(lines ...string) *exec.Cmd {
@@ -71,13 +89,7 @@ func (p *languagesPage) run(lines ...string) string {
 // TestOtherLanguages follows the page with three members. While the examples watch, it makes each
 // member the leader in turn, and kills it.
 func TestOtherLanguages(t *testing.T) {
-	if os.Getenv("REPLKV_LANGUAGES") == "" {
-		t.Skip("run .ci/run languages, which installs what this test needs")
-	}
-	p := &languagesPage{T: t, dir: t.TempDir()}
-	text, err := os.ReadFile("../../docs/other-languages.md")
-	p.must(err)
-	p.text = string(text)
+	p := openPage(t, "other-languages.md")
 	for _, file := range []string{"api/replkv/v1/replkv.proto", "examples/python/example.py",
 		"examples/node-js/example.js", "examples/node-js/package.json", "examples/node-js/package-lock.json"} {
 		content, err := os.ReadFile(filepath.Join("../..", file))

@@ -1,0 +1,76 @@
+package web
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/test/bufconn"
+
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/replkvtest"
+)
+
+// application has ClientHandler on its own server. Its Authorize reads the list of users from the store.
+type application struct {
+	*caller
+	db  *replkv.DB
+	srv *http.Server
+}
+
+func withApplication(t *testing.T, test func(*application)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(awaitLingering)
+		db := replkvtest.Open(t)
+		keys := db.ClientHandler(replkv.Authorize(func(ctx context.Context, a replkv.Access) error {
+			if md, _ := metadata.FromIncomingContext(ctx); md != nil {
+				t.Errorf("Authorize gets the metadata %v", md)
+			}
+			if a.Within(replkv.Prefix("open/")) {
+				return nil
+			}
+			_, err := db.Get(ctx, "users/nobody")
+			return err
+		}))
+		mux := http.NewServeMux()
+		mux.Handle("/", keys)
+		mux.Handle("/store/", http.MaxBytesHandler(http.StripPrefix("/store/", keys), 100))
+		a := &application{newCaller(t, bufconn.Listen(socketBytes), nil), db, &http.Server{Handler: mux, ReadTimeout: 5 * time.Second, WriteTimeout: 5 * time.Second}}
+		go a.srv.Serve(a.port)
+		defer a.srv.Close()
+		test(a)
+	})
+}
+
+func TestHandler(t *testing.T) {
+	withApplication(t, func(a *application) {
+		a.want(200, "", "PUT /store/v1/keys/open%2F%2Fk", "v", "Sec-Fetch-Site", "same-origin", "User", "root")
+		a.want(200, `"key":"open//k","value":"v"`, "GET /v1/keys?prefix=open/", "")
+		a.want(403, "another origin", "GET /v1/keys?prefix=open/", "", "Sec-Fetch-Site", "cross-site")
+		a.want(413, "100 bytes", "PUT /store/v1/keys/open/k", strings.Repeat("v", 101))
+		if got := a.want(403, "PERMISSION_DENIED", "GET /v1/keys/closed", ""); got.header.Get("Replkv-Revision") != "" {
+			t.Errorf("a refused caller is told that the key is missing: %v", got.header)
+		}
+		if m := a.db.Metrics(); m.Writes != 1 || m.Reads != 2 { // one by Authorize
+			t.Errorf("the metrics have %d writes and %d reads", m.Writes, m.Reads)
+		}
+	})
+}
+
+func TestWaitOnTheApplicationsServer(t *testing.T) {
+	withApplication(t, func(a *application) {
+		poll := fmt.Sprint("GET /v1/keys?prefix=open/&wait=", a.list("?prefix=open/").Revision)
+		a.want(200, `"items":[]`, poll, "") // after the server's timeouts
+		waiting := a.later(poll)
+		began := time.Now()
+		if err := a.srv.Shutdown(t.Context()); err != nil || time.Since(began) > time.Second || (<-waiting).status != 503 {
+			t.Errorf("Shutdown has returned %v after %v", err, time.Since(began))
+		}
+	})
+}
