@@ -19,8 +19,8 @@ import (
 //	GET    /v1/keys?prefix=P&wait=N            a page of items; wait holds it back until a change
 //
 // Authenticate callers in a handler around this one, and pass them to Authorize in the request's
-// context. gRPC's interceptors do not run, and headers never become metadata. To serve the routes
-// below a path, use [http.StripPrefix].
+// context. gRPC's interceptors do not run, and headers never become metadata. Leave the body
+// unread, which [http.Request.FormValue] does not. To serve the routes below a path, use [http.StripPrefix].
 //
 // Your server limits connections, their time and their memory. A list that waits gets up to 50 s on top of
 // the server's WriteTimeout. It ends with status 503 when the store or the server begins to shut down.
@@ -28,7 +28,7 @@ func (db *DB) ClientHandler(opts ...ServiceOption) http.Handler { return db.webH
 
 func (db *DB) webHandler(opts ...ServiceOption) *web.Handler {
 	keys := service.NewKeys(serviceBackend{db}, db.serviceOptions(opts), web.RoomBytes(db.cfg.sizes().Budget)>>20)
-	return &web.Handler{Store: keys, Audit: db.audit, ValueBytes: db.cfg.MaxValueBytes, Stopping: db.clients().polls}
+	return &web.Handler{Store: keys, Audit: db.audit, KeyBytes: db.cfg.MaxKeyBytes, ValueBytes: db.cfg.MaxValueBytes, Stopping: db.clients().polls}
 }
 
 // ServeHTTPS serves the routes of [DB.ClientHandler] to the holders of credentials from

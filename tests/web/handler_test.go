@@ -41,6 +41,10 @@ func withApplication(t *testing.T, test func(*application)) {
 		mux := http.NewServeMux()
 		mux.Handle("/", keys)
 		mux.Handle("/store/", http.MaxBytesHandler(http.StripPrefix("/store/", keys), 100))
+		mux.HandleFunc("/form/", func(w http.ResponseWriter, r *http.Request) {
+			r.FormValue("token")
+			http.StripPrefix("/form", keys).ServeHTTP(w, r)
+		})
 		a := &application{newCaller(t, bufconn.Listen(socketBytes), nil), db, &http.Server{Handler: mux, ReadTimeout: 5 * time.Second, WriteTimeout: 5 * time.Second}}
 		go a.srv.Serve(a.port)
 		defer a.srv.Close()
@@ -72,5 +76,20 @@ func TestWaitOnTheApplicationsServer(t *testing.T) {
 		if err := a.srv.Shutdown(t.Context()); err != nil || time.Since(began) > time.Second || (<-waiting).status != 503 {
 			t.Errorf("Shutdown has returned %v after %v", err, time.Since(began))
 		}
+	})
+}
+
+func TestBodyThatDoesNotArriveIsNoEmptyValue(t *testing.T) {
+	withApplication(t, func(a *application) {
+		const put, form = "PUT /form/v1/keys/open/k", "application/x-www-form-urlencoded"
+		a.want(200, "", put, "control")
+		a.want(400, "FormValue", put, "11", "Content-Type", form)
+		if got := a.send(put, chunked("11"), "Content-Type", form); got.status != 400 {
+			t.Errorf("chunks: %+v", got)
+		}
+		if got := a.stall(put + " HTTP/1.0\r\n\r\n11").status(); got != 400 {
+			t.Errorf("HTTP/1.0 without a length: %d", got)
+		}
+		a.want(200, "control", "GET /v1/keys/open/k", "")
 	})
 }

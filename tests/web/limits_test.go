@@ -92,9 +92,11 @@ func TestStalledClientsDelayOthersOnce(t *testing.T) {
 					c.stall(request)
 				}
 				began := time.Now()
-				c.want(200, "", "PUT /v1/keys/small", "v")
-				c.want(200, "v", "GET /v1/keys/small", "")
-				c.want(200, "small", "GET /v1/keys?prefix=s", "")
+				for _, value := range []string{"v", large[:200_000]} {
+					c.want(200, "", "PUT /v1/keys/small", value)
+					c.want(200, value, "GET /v1/keys/small", "")
+					c.want(200, value, "GET /v1/keys?prefix=s", "")
+				}
 				c.want(200, "", "HEAD /v1/keys/large", "")
 				if took := time.Since(began); took > 100*time.Millisecond {
 					c.t.Errorf("small requests have taken %v", took)
@@ -204,12 +206,34 @@ func TestConnectionsAreLimited(t *testing.T) {
 						open++
 					}
 				}
-				if want := min(grpcLimit, mostConnections); open != want {
+				if want := min(grpcLimit*3/4, mostConnections); open != want {
 					c.t.Errorf("%d connections are open, want %d", open, want)
 				}
 			})
 		})
 	}
+}
+
+func TestWaitingListsKeepTheirConnections(t *testing.T) {
+	withSmallPort(t, 32, func(c *caller) {
+		poll := fmt.Sprintf("GET /v1/keys?prefix=k&wait=%d HTTP/1.1\r\nHost: localhost\r\n\r\n", c.list("?prefix=k").Revision)
+		var waiting []stalled
+		for range 21 {
+			waiting = append(waiting, c.stall(poll))
+		}
+		for range 10 {
+			surplus := c.stall(poll)
+			if got := surplus.status(); got != 429 {
+				c.t.Errorf("a further list gets %d", got)
+			}
+		}
+		c.want(200, "", "PUT /v1/keys/k", "")
+		for i, s := range waiting {
+			if got := s.status(); got != 200 {
+				c.t.Errorf("list %d gets %d", i, got)
+			}
+		}
+	})
 }
 
 func TestPlainPortServesOnlyThisMachine(t *testing.T) {

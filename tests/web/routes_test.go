@@ -49,7 +49,7 @@ func TestKeys(t *testing.T) {
 
 func TestSizes(t *testing.T) {
 	withSite(t, 1, func(s *site) {
-		for _, size := range []int{0, 2 << 10, 2<<10 + 1, 16<<10 + 1, 1 << 20} {
+		for _, size := range []int{0, 16 << 10, 16<<10 + 1, 1 << 20} {
 			value := strings.Repeat("v", size)
 			s.want(200, "", "PUT /v1/keys/whole", value)
 			s.send("PUT /v1/keys/chunked", chunked(value))
@@ -65,7 +65,10 @@ func TestSizes(t *testing.T) {
 		if got := s.send("PUT /v1/keys/large", chunked(large)); got.status != 413 {
 			s.Errorf("too many chunks: %+v", got)
 		}
-		s.want(413, "", "PUT /v1/keys/"+strings.Repeat("%00", 70_000), "")
+		s.want(200, "", "PUT /v1/keys/"+strings.Repeat("%00", 4096), "")
+		s.want(413, "", "PUT /v1/keys/"+strings.Repeat("k", 4097), "")
+		s.want(413, "", "GET /v1/keys?wait=1&prefix="+strings.Repeat("k", 100_000), "")
+		s.want(413, "", "GET /v1/keys?wait=1", "", slices.Repeat([]string{"Name", ""}, 1000)...)
 
 		// This client reads only once it has sent everything.
 		patient := s.stall(fmt.Sprintf("PUT /v1/keys/large HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n%s", len(large), large))
@@ -151,13 +154,17 @@ func TestWait(t *testing.T) {
 func TestMemberThatIsCutOff(t *testing.T) {
 	withSite(t, 3, func(s *site) {
 		s.Lead(0)
-		s.set("k", "old")
+		began := time.Now()
+		waiting := s.later(fmt.Sprint("GET /v1/keys?prefix=k&wait=", s.set("k", "old")))
 		s.Partition([]int{0}, []int{1, 2})
 		s.want(503, `"outcome":"OUTCOME_UNKNOWN"`, "PUT /v1/keys/other", "")
 		_, err := s.DB(1).Set(s.Context(), "k", []byte("new"))
 		s.must(err)
 		s.want(503, "OUTCOME_NOT_DONE", "GET /v1/keys/k", "")
 		s.want(503, "OUTCOME_NOT_DONE", "GET /v1/keys?prefix=k", "")
+		if got := <-waiting; got.status != 503 || time.Since(began) >= time.Minute {
+			s.Errorf("a list has waited for %v: %+v", time.Since(began), got)
+		}
 		s.Heal()
 		s.WaitReady()
 		s.want(200, "new", "GET /v1/keys/k", "")

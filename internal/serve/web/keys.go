@@ -2,6 +2,7 @@ package web
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"io"
 	"net/http"
@@ -43,7 +44,7 @@ func (c *call) put(req request) error {
 	hold := c.link.forUpload()
 	defer hold.release()
 	value, err := c.readBody(hold)
-	if err != nil {
+	if err = cmp.Or(err, c.checkWhole(value)); err != nil {
 		return err
 	}
 	res, err := c.Store.Set(c.ctx, &replkvv1.SetRequest{Key: []byte(req.key), Value: value, TtlMs: req.ttl.Milliseconds(), Condition: req.condition})
@@ -69,9 +70,6 @@ func (c *call) delete(req request) error {
 	return nil
 }
 
-// firstChunks is how much of a body without a length is read before it needs room.
-const firstChunks = 2 << 10
-
 // readBody waits for room before it reads a large body, which stays in the network meanwhile.
 func (c *call) readBody(hold *hold) ([]byte, error) {
 	if c.r.ContentLength > int64(c.ValueBytes) {
@@ -80,7 +78,7 @@ func (c *call) readBody(hold *hold) ([]byte, error) {
 	var body bytes.Buffer
 	size := int(c.r.ContentLength)
 	if size < 0 { // it comes in chunks, and is probably small
-		if err := c.readUpTo(&body, c.r.Body, firstChunks); err != nil || body.Len() <= firstChunks {
+		if err := c.readUpTo(&body, c.r.Body, small); err != nil || body.Len() <= small {
 			return body.Bytes(), err
 		}
 		size = c.ValueBytes
@@ -111,6 +109,18 @@ func (c *call) readUpTo(body *bytes.Buffer, from io.Reader, limit int) error {
 		return invalid("the body is incomplete: %v", err)
 	case body.Len() > c.ValueBytes:
 		return c.tooLarge()
+	}
+	return nil
+}
+
+// checkWhole returns an error if the caller has sent more than has arrived here.
+func (c *call) checkWhole(body []byte) error {
+	r := c.r
+	switch {
+	case int64(len(body)) < r.ContentLength, len(body) == 0 && r.ContentLength < 0 && r.PostForm != nil:
+		return invalid("another handler of this server has read the body, for example with FormValue")
+	case !r.ProtoAtLeast(1, 1) && r.Header["Content-Length"] == nil: // net/http ignores such a body
+		return invalid("with HTTP/1.0, a PUT needs the header Content-Length")
 	}
 	return nil
 }

@@ -20,8 +20,8 @@ const (
 	pageItems, pageBytes = audit.ManyKeys, 1 << 20
 	// itemBytes is about how much memory an item takes besides its key and its value.
 	itemBytes = 128
-	// longestWait is below the minute that proxies commonly allow.
-	longestWait = 50 * time.Second
+	// longestWait and lastList together stay below the minute that proxies commonly allow.
+	longestWait, lastList = 50 * time.Second, 8 * time.Second
 )
 
 type page struct {
@@ -33,7 +33,11 @@ type page struct {
 func (c *call) list(req request) error {
 	keys := req.from.keys()
 	if req.wait != nil {
-		if err := c.awaitChange(keys, *req.wait); err != nil {
+		if err := c.awaitChange(keys, *req.wait); err == errUnchanged {
+			var cancel context.CancelFunc
+			c.ctx, cancel = context.WithTimeout(c.ctx, lastList)
+			defer cancel()
+		} else if err != nil {
 			return err
 		}
 	}
@@ -82,10 +86,21 @@ func (c *call) scan(from cursor, hold *hold) (p page, need int, _ error) {
 	return p, 0, nil
 }
 
-var errUnchanged = errors.New("nothing has changed")
+var (
+	errUnchanged = errors.New("nothing has changed")
+	errManyPolls = refuse(kv.ErrOverloaded, "too many lists are waiting on this member")
+)
 
-// awaitChange returns nil when it is time to list the keys.
+// awaitChange returns nil or errUnchanged when it is time to list the keys.
 func (c *call) awaitChange(keys kv.Range, after kv.Revision) error {
+	if c.link != nil {
+		select {
+		case c.link.polls <- struct{}{}:
+			defer func() { <-c.link.polls }()
+		default:
+			return errManyPolls
+		}
+	}
 	ctx, end := context.WithCancelCause(c.ctx) // with a deadline, the watch would wait that long for a leader
 	defer end(nil)
 	defer time.AfterFunc(longestWait, func() { end(errUnchanged) }).Stop()
@@ -99,8 +114,10 @@ func (c *call) awaitChange(keys kv.Range, after kv.Revision) error {
 	}
 	for _, err := range c.Store.Watch(ctx, keys, kv.AfterRevision(after)) {
 		switch cause := context.Cause(ctx); {
-		case err == nil, errors.Is(err, kv.ErrCompacted), cause == errUnchanged:
+		case err == nil, errors.Is(err, kv.ErrCompacted):
 			return nil
+		case cause == errUnchanged:
+			return cause
 		case cause == kv.ErrClosed:
 			return refuse(cause, "this member is stopping")
 		}

@@ -13,13 +13,14 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/serve/netlimit"
 	"github.com/replkv/replkv/kv"
 )
 
 const (
-	// headerBytes has room for the longest key with every byte escaped.
-	headerBytes = 256 << 10
+	// headerBytes is how much of a request's head is read, so that a key that is far too long gets the usual error.
+	headerBytes = 128 << 10
 	// headerTimeout is for a handshake, and for the headers of a request.
 	headerTimeout = 10 * time.Second
 	// clientTimeout is for a body, for an answer, and for the next request.
@@ -44,14 +45,14 @@ type Port struct {
 
 // Serve closes l. It returns nil once done is closed. budget is the memory that is left for the store.
 func (p *Port) Serve(l net.Listener, budget int64, done <-chan struct{}) error {
-	size := RoomBytes(budget)
-	own := netlimit.New(l, max(16, int(budget/connectionBytes)))
-	links := listener{Listener: l, port: p, own: own, uploads: newRoom(size), answers: newRoom(size)}
+	conns := max(8, min(int(budget/connectionBytes), p.Limits.Limit()*3/4)) // some are left for gRPC
+	shared := &limits{uploads: newRoom(RoomBytes(budget)), answers: newRoom(RoomBytes(budget)), polls: make(wait.Slots, conns*7/8)}
+	links := listener{Listener: l, port: p, own: netlimit.New(l, conns), limits: shared}
 	serving, stop := context.WithCancelCause(context.Background())
 	srv := &http.Server{
 		Handler:                      http.HandlerFunc(p.serve),
 		DisableGeneralOptionsHandler: true,
-		MaxHeaderBytes:               headerBytes,
+		MaxHeaderBytes:               max(headerBytes, p.Handler.mostHeadBytes()),
 		ReadHeaderTimeout:            headerTimeout,
 		ReadTimeout:                  clientTimeout,
 		WriteTimeout:                 clientTimeout,
@@ -119,11 +120,17 @@ func (e errorLog) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
+// limits are shared by the connections of a Port.
+type limits struct {
+	uploads, answers *room
+	polls            wait.Slots // fewer than the connections, or else each new one would close that of another list that waits
+}
+
 type listener struct {
 	net.Listener
-	port             *Port
-	own              *netlimit.Listener // only limits the number of connections
-	uploads, answers *room
+	port   *Port
+	own    *netlimit.Listener // only limits the number of connections
+	limits *limits
 }
 
 func (l listener) Accept() (net.Conn, error) {
@@ -131,7 +138,7 @@ func (l listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &link{Conn: l.port.Limits.Adopt(l.own.Adopt(raw)), uploads: l.uploads, answers: l.answers}
+	c := &link{Conn: l.port.Limits.Adopt(l.own.Adopt(raw)), limits: l.limits}
 	if c.tcp, _ = raw.(*net.TCPConn); c.tcp != nil {
 		limitUnsent(c.tcp)
 	}
@@ -144,9 +151,9 @@ func (l listener) Accept() (net.Conn, error) {
 // link is a connection of a Port, below TLS. A nil *link limits nothing.
 type link struct {
 	net.Conn
-	tcp              *net.TCPConn // nil for other networks
-	uploads, answers *room
-	forget           func() // see Port.Track
+	*limits
+	tcp    *net.TCPConn // nil for other networks
+	forget func()       // see Port.Track
 }
 
 type linkKey struct{}

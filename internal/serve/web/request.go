@@ -3,6 +3,7 @@ package web
 import (
 	"encoding/base64"
 	"encoding/binary"
+	"hash/crc32"
 	"math"
 	"net/http"
 	"net/url"
@@ -91,7 +92,7 @@ func route(method string, u *url.URL) (_ op, key string, _ error) {
 		sent = u.RawPath // EscapedPath ignores it if it has a character that needs escaping
 	}
 	if isAmbiguous(sent) {
-		return 0, "", invalid(`proxies and routers change a path with "//", "/./" or "/../": write the slashes of such a key as %%2F`)
+		return 0, "", invalid(`proxies and routers change a path with "//", "/./" or "/../": write the slashes of such a key as %%2F, and its dots as %%2E`)
 	}
 	sent = strings.TrimPrefix(sent, "/") // http.StripPrefix may have taken the slash
 	if sent == "v1/keys" && method == http.MethodGet {
@@ -183,17 +184,19 @@ var errNext = invalid("append the field next of the previous page to /v1/keys, a
 func (c cursor) next() string {
 	raw := binary.AppendUvarint(nil, uint64(c.revision))
 	raw = binary.AppendUvarint(raw, uint64(len(c.prefix)))
-	raw = binary.AppendUvarint(raw, uint64(len(c.after))) // so that a cursor that was cut off is refused
 	raw = append(raw, c.after...)
+	raw = binary.BigEndian.AppendUint32(raw, crc32.ChecksumIEEE(raw)) // a damaged cursor would skip or repeat keys
 	return "?" + nextParameter + "=" + base64.RawURLEncoding.EncodeToString(raw)
 }
 
 func parseCursor(value string) (cursor, error) {
 	raw, err := base64.RawURLEncoding.DecodeString(value)
-	if err != nil {
+	end := len(raw) - crc32.Size
+	if err != nil || end < 0 || binary.BigEndian.Uint32(raw[end:]) != crc32.ChecksumIEEE(raw[:end]) {
 		return cursor{}, errNext
 	}
-	var numbers [3]uint64
+	raw = raw[:end]
+	var numbers [2]uint64
 	for i := range numbers {
 		var n int
 		if numbers[i], n = binary.Uvarint(raw); n <= 0 {
@@ -201,8 +204,8 @@ func parseCursor(value string) (cursor, error) {
 		}
 		raw = raw[n:]
 	}
-	revision, prefix, after := numbers[0], numbers[1], numbers[2]
-	if revision == 0 || revision > math.MaxInt64 || after != uint64(len(raw)) || prefix > after {
+	revision, prefix := numbers[0], numbers[1]
+	if revision == 0 || revision > math.MaxInt64 || prefix > uint64(len(raw)) {
 		return cursor{}, errNext
 	}
 	return cursor{prefix: string(raw[:prefix]), revision: kv.Revision(revision), after: string(raw)}, nil

@@ -137,6 +137,11 @@ func checkKey(t *testing.T, key string) {
 	if req, err := parseLine("GET /v1/keys" + got.Next); err != nil || req.from != (cursor{prefix, 9, key}) {
 		t.Errorf("the page after %q is %+v, %v", key, req.from, err)
 	}
+	changed := []byte(got.Next)
+	changed[len(changed)-8] ^= 0x20
+	if req, err := parseLine("GET /v1/keys" + string(changed)); err == nil {
+		t.Errorf("the page after %q is %+v if next has another character", key, req.from)
+	}
 	for _, cut := range []int{1, 2, 3, 4} {
 		if req, err := parseLine("GET /v1/keys" + got.Next[:len(got.Next)-cut]); err == nil {
 			t.Errorf("the page after %q is %+v if next lacks %d characters", key, req.from, cut)

@@ -17,6 +17,8 @@ import (
 const (
 	// small is the most bytes that need no room. A connection takes more than that in any case.
 	small = 16 << 10
+	// medium is the most bytes that may use the reserve of a room, so that they do not wait for slow, large transfers.
+	medium = 256 << 10
 	// A client has stalled if it moves less than progressBytes in stalledAfter. It loses its
 	// connection for that only while others wait for its room.
 	progressBytes = 32 << 10
@@ -29,6 +31,7 @@ var errNoRoom = refuse(kv.ErrOverloaded, "too many large values are being transf
 
 // room is the memory for uploads, or for answers.
 type room struct {
+	reserve     int // how far free may fall below 0
 	mostWaiting int
 
 	mu      sync.Mutex // protects the fields below, and those of each hold
@@ -41,7 +44,9 @@ func RoomBytes(budget int64) int { return int(min(max(budget/16, 4<<20), 64<<20)
 
 // newRoom limits the waiting requests too, because each keeps its connection. That takes about 100
 // KiB, and for an upload as much again in the kernel.
-func newRoom(bytes int) *room { return &room{free: bytes, mostWaiting: 24 * bytes >> 20} }
+func newRoom(bytes int) *room {
+	return &room{free: bytes, reserve: bytes / 4, mostWaiting: 24 * bytes >> 20}
+}
 
 type waiter struct {
 	hold  *hold
@@ -96,7 +101,11 @@ func (h *hold) resize(n int) bool {
 	r := h.room
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if n > h.bytes && (n-h.bytes > r.free || r.waiting.Len() > 0) {
+	switch more := n - h.bytes; {
+	case more < 0:
+	case more <= r.free && r.waiting.Len() == 0:
+	case more <= r.free+r.reserve && n <= medium:
+	default:
 		return false
 	}
 	r.free -= n - h.bytes

@@ -32,6 +32,7 @@ import (
 type Handler struct {
 	Store      service.Keys
 	Audit      *audit.Log
+	KeyBytes   int             // Config.MaxKeyBytes
 	ValueBytes int             // Config.MaxValueBytes
 	Stopping   context.Context // done once the member has begun to stop
 
@@ -55,8 +56,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c := &call{Handler: h, ctx: ctx, w: w, r: r, link: linkOf(ctx)}
 	switch err := c.serve(); err {
 	case nil:
-	case errNoRoom:
-		w.Header().Set("Connection", "close") // which frees its memory
+	case errNoRoom, errManyPolls:
+		w.Header().Set("Connection", "close") // which frees its memory for others
 		fail(w, err)
 	default:
 		c.skipBody()
@@ -70,6 +71,9 @@ func (c *call) serve() error {
 		err := refuse(kv.ErrPermissionDenied, "the request comes from a page of another origin")
 		c.Audit.Record(c.ctx, audit.Refused, "call refused", "origin", c.r.Header.Get("Origin"), "error", err)
 		return err
+	}
+	if c.link != nil && headBytes(c.r) > c.mostHeadBytes() { // a list that waits would keep them
+		return refuse(kv.ErrTooLarge, "the key and the headers have more than %d bytes", c.mostHeadBytes())
 	}
 	req, err := parse(c.r.Method, c.r.URL, c.r.Header)
 	if err != nil {
@@ -89,6 +93,20 @@ func (c *call) serve() error {
 		return c.delete(req)
 	}
 	return c.list(req)
+}
+
+// mostHeadBytes has room for the longest key with every byte escaped, and for as much metadata as gRPC takes.
+func (h *Handler) mostHeadBytes() int { return 3*h.KeyBytes + 16<<10 }
+
+// headBytes returns about how much memory a request takes without its body.
+func headBytes(r *http.Request) int {
+	n := len(r.RequestURI) + len(r.Host)
+	for name, values := range r.Header {
+		for _, value := range values {
+			n += len(name) + len(value) + 64
+		}
+	}
+	return n
 }
 
 // isOtherSite judges a browser's header Sec-Fetch-Site. The store's own port has no pages, so a
