@@ -8,15 +8,25 @@ import (
 // This file finds the job that kills its process. Nobody can tell it from its neighbours, so each
 // of them runs alone.
 
-// afterDeath judges an attempt whose worker has died. A single death is usually not the fault of
-// any job, so a job runs alone only after two in a row, or for its last attempt. Only a death
-// without neighbours makes a dead letter.
+// afterDeath judges an attempt whose worker has died. That is usually not the fault of any job, and
+// a rollout can kill a long job several times. So a job runs alone only for its last attempt, unless
+// an older release has marked it sooner. Only a death without neighbours makes a dead letter.
 func afterDeath(h history, maxAttempts int) (alone, dead bool) {
 	if h.Alone && h.Attempts >= maxAttempts {
 		return false, true
 	}
-	again := h.shortened().Error == history{Error: errOrphan.Error()}.shortened().Error
-	return h.Alone || again || h.Attempts >= maxAttempts-1, false
+	return h.Alone || h.Attempts >= maxAttempts-1, false
+}
+
+// maxChargedDeaths is how many deaths in a row still count once a job has outlived an attempt.
+const maxChargedDeaths = 2
+
+// acquitted returns the history of a job whose function has returned an error. The job may merely
+// have run beside one that kills its process, so it gets back most of the attempts that deaths took.
+func (h history) acquitted() history {
+	h.Attempts -= max(h.Deaths-maxChargedDeaths, 0)
+	h.Deaths = 0
+	return h
 }
 
 // patience is how long a busy worker takes no jobs, in order to run one alone. It grows until it

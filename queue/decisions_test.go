@@ -22,8 +22,11 @@ func TestSetback(t *testing.T) {
 	}{
 		{name: "first death", was: history{Attempts: 1}, err: errOrphan, attempts: 1},
 		{name: "death after an error", was: history{Attempts: 2, Error: "no"}, err: errOrphan, attempts: 2},
-		{name: "second death", was: history{Attempts: 2, Error: died.Error}, err: errOrphan, attempts: 2, alone: true},
-		{name: "second death at the quota", was: history{Attempts: 2, Error: died.shortened().Error}, err: errOrphan, attempts: 2, alone: true},
+		{name: "second death", was: history{Attempts: 2, Error: died.Error, Deaths: 1}, err: errOrphan, attempts: 2},
+		{name: "second death at the quota", was: history{Attempts: 2, Error: died.shortened().Error, Deaths: 1}, err: errOrphan, attempts: 2},
+		{name: "error after two deaths", was: history{Attempts: 3, Deaths: 2}, err: errors.New("no"), attempts: 3},
+		{name: "error after nine deaths", was: history{Attempts: 10, Deaths: 9, Alone: true}, err: errors.New("no"), attempts: 3},
+		{name: "last error after two deaths", was: history{Attempts: 10, Deaths: 2, Alone: true}, err: errors.New("no"), attempts: 10, dead: true},
 		{name: "death before the last attempt", was: history{Attempts: 9}, err: errOrphan, attempts: 9, alone: true},
 		{name: "last attempt with neighbours", was: history{Attempts: 10}, err: errOrphan, attempts: 10, alone: true},
 		{name: "early attempt alone", was: history{Attempts: 3, Alone: true}, err: errOrphan, attempts: 3, alone: true},

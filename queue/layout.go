@@ -63,6 +63,8 @@ type history struct {
 	// Alone is true if the job is suspected of killing its worker. While it waits, it must run
 	// without neighbours. While it runs, it has none.
 	Alone bool `json:"alone,omitempty"`
+	// Deaths is how many of the latest attempts that counted have ended with their worker.
+	Deaths int `json:"deaths,omitempty"`
 	// Waits is how often a busy worker has set the job aside in order to run it alone.
 	Waits int `json:"waits,omitempty"`
 	// WrongKeys is how often the job's function has lacked an encryption key since the last attempt

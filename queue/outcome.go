@@ -76,7 +76,8 @@ const maxErrorBytes, shortErrorBytes = 2048, 32
 
 // setback judges the error of an attempt. It calls the program's code, so it needs a guard.
 func (q Queue[T]) setback(p position, err error, interrupted bool) setback {
-	permanent, uncounted := errors.Is(err, ErrPermanent), history{Attempts: p.Attempts - 1, Error: p.Error, WrongKeys: p.WrongKeys}
+	permanent := errors.Is(err, ErrPermanent)
+	uncounted := history{Attempts: p.Attempts - 1, Error: p.Error, Deaths: p.Deaths, WrongKeys: p.WrongKeys}
 	uncounted.Alone = p.Alone && p.Attempts >= q.maxAttempts() // or the next death would earn the job yet another attempt
 	delay, putOff := errors.AsType[postponed](err)
 	switch {
@@ -94,8 +95,13 @@ func (q Queue[T]) setback(p position, err error, interrupted bool) setback {
 	case sealed.NeedsOtherKeys(err) && !errors.Is(err, sealed.ErrChanged):
 		return afterWrongKey(uncounted, err)
 	}
+	died := errors.Is(err, errOrphan)
+	if !died && !permanent {
+		p.history = p.acquitted()
+	}
 	s := q.counted(p, err.Error())
-	if errors.Is(err, errOrphan) {
+	if died {
+		s.Deaths = p.Deaths + 1
 		s.Alone, s.dead = afterDeath(p.history, q.maxAttempts())
 	}
 	switch after, chosen := errors.AsType[*retryAfter](err); {

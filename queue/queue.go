@@ -44,10 +44,12 @@ type Queue[T any] struct {
 	// dead letter only if the job ran alone in its call of Work, for which it may get one more
 	// attempt. The default is 10.
 	//
-	// A job runs alone after its process has died twice in a row, or when a crash leaves it with
-	// only its last attempt. It waits until a call of Work has no other jobs, which can take about
-	// twice as long as the longest of them. If every worker has a job that never ends, the waiting
-	// job never runs.
+	// A job runs alone when a death leaves it with only its last attempt. It waits until a call of
+	// Work has no other jobs, which can take about twice as long as the longest of them. If every
+	// worker has a job that never ends, the waiting job never runs.
+	//
+	// If a job returns an error after more than two deaths in a row, only two of those still count,
+	// and Job.Attempt goes back.
 	MaxAttempts int
 	// Backoff returns the pause after a failed attempt, the first of which is 1. By default, the
 	// pause begins at about a second, and doubles up to about an hour. It must be safe for
