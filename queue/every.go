@@ -2,6 +2,7 @@ package queue
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"time"
 
@@ -41,6 +42,11 @@ type repetition struct {
 // Repeat cannot tell that a name's schedule has changed, and goes on from the last period of the
 // old one. If a nightly job has run at 01:00, and you move it to 02:00 at 04:00, it runs again at
 // once. To avoid that, give the new schedule a new name.
+//
+// A clock that is wrong by more than an hour and a period adds jobs for the periods that it shows,
+// unless they have had one. That neither repeats nor stops the jobs of the other processes. Once it
+// has been corrected, the schedule goes on with the next period at the latest. So a period for
+// which the wrong clock has added a job too early can get a second one on time.
 //
 // Repeat returns kv.ErrInvalidArgument when the schedule has no further period.
 func (q Queue[T]) Repeat(ctx context.Context, name string, s Schedule, value T, opts ...RepeatOption) error {
@@ -93,30 +99,40 @@ func (r repetition) validate() error {
 	case fixed && time.Duration(d) < time.Second:
 		return invalid("the periodic job %q needs a period of at least a second; it has %v", r.name, time.Duration(d))
 	}
+	if d, ok := r.schedule.(daily); ok {
+		if err := d.validate(); err != nil {
+			return invalid("the periodic job %q: %v", r.name, err)
+		}
+	}
 	return nil
 }
 
-// advance records the current period and adds its job, unless that or a later one is recorded. It
+// advance records the current period and adds its job, unless that period has been handled. It
 // returns when the next one begins.
 func (q Queue[T]) advance(tx *kv.Tx, r repetition, now time.Time, value T) (next time.Time, err error) {
 	own := tx.For(q.Store).Sub(q.Prefix)
-	item, err := own.Get(everyKeys + r.name)
-	if err != nil && !errors.Is(err, kv.ErrNotFound) {
+	items, err := own.GetMany(everyKeys+r.name, streaksKey(r.name))
+	if err != nil {
 		return next, err
 	}
-	recorded, _ := time.Parse(stampLayout, string(item.Value))
-	last := origin(r.schedule, recorded, now)
-	begin, next := currentPeriod(r.schedule, last, now)
-	if !begin.IsZero() {
-		if err := q.addPeriodic(tx, r, begin, value); err != nil {
+	recorded, _ := time.Parse(stampLayout, string(items[everyKeys+r.name].Value))
+	after, due, next := streaksOf(items[streaksKey(r.name)].Value, recorded).advance(r.schedule, now)
+	if !due.IsZero() {
+		if err := q.addPeriodic(tx, r, due, value); err != nil {
 			return next, err
 		}
-		last = begin
 	}
-	if last.Equal(recorded) {
+	if after.recorded().Equal(recorded) {
 		return next, nil
 	}
-	return next, own.Set(everyKeys+r.name, []byte(stamp(last)))
+	raw, err := json.Marshal(after)
+	if err != nil {
+		return next, err
+	}
+	if err := own.Set(streaksKey(r.name), raw); err != nil {
+		return next, err
+	}
+	return next, own.Set(everyKeys+r.name, []byte(stamp(after.recorded())))
 }
 
 func (q Queue[T]) addPeriodic(tx *kv.Tx, r repetition, begin time.Time, value T) error {

@@ -27,6 +27,10 @@ const (
 	movedKeys   = "moved/"                 // + ID; a hint with a TTL, which holds the key that Reschedule gave the job
 )
 
+// streaksKey holds the streaks of a periodic job. It is beside the record, so that the same rights
+// cover both.
+func streaksKey(name string) string { return everyKeys + name + "/.streaks" }
+
 func (q Queue[T]) keys() kv.KV { return kv.Sub(q.Store, q.Prefix) }
 
 func (q Queue[T]) values() kv.Table[T] {

@@ -2,8 +2,9 @@ package queue
 
 import "time"
 
-// Schedule says when the periods of Repeat begin. The schedules of most cron libraries implement
-// it. Give a changed schedule a new name, or it may add a job at once: see [Queue.Repeat].
+// Schedule says when the periods of Repeat begin. Interval, Daily and the schedules of most cron
+// libraries implement it. Give a changed schedule a new name, or it may add a job at once: see
+// [Queue.Repeat].
 type Schedule interface {
 	// Next returns the first beginning after t, or the zero time if there is none. t is in UTC, so
 	// a schedule for a local time must know its location. Next is called by the goroutine of
@@ -28,13 +29,29 @@ const clockTolerance = time.Hour
 // period.
 func origin(s Schedule, recorded, now time.Time) time.Time {
 	ahead := recorded.Add(-clockTolerance)
-	if !recorded.IsZero() && !(ahead.After(now) && ahead.After(s.Next(now))) {
+	if !recorded.IsZero() && !(ahead.After(now) && ahead.After(following(s, now))) {
 		return recorded
 	}
 	if d, ok := s.(Interval); ok { // the current period is known, and gets its job
 		return now.Add(-time.Duration(d))
 	}
 	return now
+}
+
+// following is s.Next, but gets past a time that the clocks skip. time.Date may answer for such a
+// time with an earlier one, so a schedule that is built on it stands still until they have jumped.
+func following(s Schedule, t time.Time) time.Time {
+	const step, longestJump = 15 * time.Minute, 24 * time.Hour
+	next := s.Next(t).UTC()
+	if next.After(t) || next.IsZero() {
+		return next
+	}
+	for wait := step; wait <= longestJump; wait += step {
+		if later := s.Next(t.Add(wait)); later.After(t.Add(wait)) {
+			return later.UTC()
+		}
+	}
+	return next
 }
 
 // maxMissed is how many missed periods currentPeriod visits before it leaps.
@@ -45,7 +62,7 @@ const maxMissed = 10_000
 // advance.
 func currentPeriod(s Schedule, last, now time.Time) (begin, next time.Time) {
 	for from, missed := last, 1; ; missed++ {
-		if next = s.Next(from).UTC(); next.After(now) || !next.After(from) {
+		if next = following(s, from); next.After(now) || !next.After(from) {
 			return begin, next
 		}
 		begin, from = next, next
