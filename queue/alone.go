@@ -47,6 +47,7 @@ func (w *worker[T]) claimAlone(p position) error {
 	aside.key = waitingKey(p.id, 2*wait)
 	aside.Waits = p.Waits + 1
 	aside.Claimed = false
+	aside.Blocked = false
 	res, err := w.move(w.intake, p, aside.key, aside.history)
 	if err != nil {
 		return w.pause(w.intake, err)

@@ -75,41 +75,41 @@ func choose(due []position, n int) (out []position) {
 func (w *worker[T]) claim(jobs []position) error {
 	ctx, cancel := endsAfter(w.intake, graceTime)
 	defer cancel()
-	waiting := slices.Clone(jobs)
-	try := func(keep func(history) history) (kv.TxnResult, error) {
-		var txn kv.Txn
-		if w.lease != 0 {
-			txn.If = []kv.Compare{w.unfenced()}
-		}
-		for i := range jobs {
-			p := &jobs[i]
-			p.key = runningKeys + w.name + "/" + p.id
-			p.Attempts = waiting[i].Attempts + 1
-			p.Claimed = w.lease == 0
-			if p.Claimed {
-				p.key = waitingKey(p.id, leaselessClaim)
-			}
-			txn.Then = append(txn.Then, kv.TxnOp(waiting[i].leave(keep(p.history).setOp(p.key))))
-		}
-		return w.keys.Txn(ctx, txn)
+	jobs = withoutTwins(jobs)
+	claimed := make([]position, len(jobs))
+	for i, p := range jobs {
+		claimed[i] = w.claimOf(p)
 	}
 	began := time.Now()
-	res, err := try(func(h history) history { return h })
+	txn := w.claimTxn(jobs, claimed, false)
+	res, err := w.keys.Txn(ctx, txn)
 	if errors.Is(err, kv.ErrQuota) || (errors.Is(err, kv.ErrTooLarge) && len(jobs) == 1) {
-		res, err = try(history.shortened)
+		res, err = w.keys.Txn(ctx, w.claimTxn(jobs, claimed, true))
 	}
-	if err != nil || !res.Succeeded || len(res.Results) != len(jobs) {
+	if err != nil || !res.Succeeded || len(res.Results) != len(txn.Then) {
 		return w.claimFailed(len(jobs), err)
 	}
 	w.seen, w.claimTime = res.Revision, (w.claimTime+min(time.Since(began), maxStep))/2
+	nextSucceeded := func() bool {
+		inner := res.Results[0].Txn
+		res.Results = res.Results[1:]
+		return inner != nil && inner.Succeeded
+	}
 	lost := 0
-	for i, p := range jobs {
-		if inner := res.Results[i].Txn; inner == nil || !inner.Succeeded {
+	for _, p := range claimed {
+		won := nextSucceeded()
+		blocked := isUnique(p.id) && nextSucceeded()
+		switch {
+		case won:
+			p.rev = res.Revision
+			w.start(p)
+		case blocked:
+			w.workers.Go(func() {
+				w.retry(w.intake, func(ctx context.Context) error { return w.passTurn(ctx, p.id, 0) })
+			})
+		default:
 			lost++
-			continue
 		}
-		p.rev = res.Revision
-		w.start(p)
 	}
 	if lost > 0 {
 		w.spread = min(w.spread+w.spread/4+lost, maxSpread)
@@ -117,6 +117,40 @@ func (w *worker[T]) claim(jobs []position) error {
 		w.spread = w.spread * 7 / 8
 	}
 	return nil
+}
+
+// claimOf returns where a waiting job is once this worker has claimed it, except for the revision.
+func (w *worker[T]) claimOf(p position) position {
+	p.key = runningKeys + w.name + "/" + p.id
+	p.Attempts++
+	p.Blocked = false
+	p.Claimed = w.lease == 0
+	if p.Claimed {
+		p.key = waitingKey(p.id, leaselessClaim)
+	}
+	return p
+}
+
+// claimTxn returns a transaction with a step that claims each job. For a unique job, another one
+// follows that blocks it. If full is true, it writes only what a full store admits.
+func (w *worker[T]) claimTxn(waiting, claimed []position, full bool) (txn kv.Txn) {
+	if w.lease != 0 {
+		txn.If = []kv.Compare{w.unfenced()}
+	}
+	for i, from := range waiting {
+		to := claimed[i]
+		if full {
+			from.history = from.shortened()
+			to.history = to.shortened()
+		}
+		claim := from.leave(to.setOp(to.key))
+		if isUnique(from.id) {
+			txn.Then = append(txn.Then, kv.TxnOp(from.takeTurn(claim, to.key, full)), kv.TxnOp(from.block()))
+		} else {
+			txn.Then = append(txn.Then, kv.TxnOp(claim))
+		}
+	}
+	return txn
 }
 
 // claimFailed starts the jobs that a failed claim may have given to this worker. No other worker

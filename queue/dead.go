@@ -31,19 +31,28 @@ func (q Queue[T]) DeadLetters(ctx context.Context) iter.Seq2[DeadLetter[T], erro
 // Retry puts a dead letter back into the queue, with all its attempts. It returns kv.ErrNotFound if
 // no dead letter has this ID.
 func (q Queue[T]) Retry(ctx context.Context, id string) error {
-	return q.removeDead(ctx, id, kv.SetOp(waitingKey(id, 0), nil))
+	key := waitingKey(id, 0)
+	retry := leaveDead(id, kv.SetOp(key, nil))
+	if isUnique(id) {
+		return q.removeDead(ctx, id, with(retry, setWaitingMark(key)), retry)
+	}
+	return q.removeDead(ctx, id, retry)
 }
 
 // Discard deletes a dead letter. It returns kv.ErrNotFound if no dead letter has this ID.
 func (q Queue[T]) Discard(ctx context.Context, id string) error {
-	return q.removeDead(ctx, id, kv.DeleteOp(kv.Key(valueKeys+id)))
+	return q.removeDead(ctx, id, leaveDead(id, kv.DeleteOp(kv.Key(valueKeys+id))))
 }
 
-func (q Queue[T]) removeDead(ctx context.Context, id string, op kv.Op) error {
+func leaveDead(id string, op kv.Op) kv.Txn {
+	return kv.Txn{If: []kv.Compare{kv.Exists(deadKeys + id)}, Then: []kv.Op{kv.DeleteOp(kv.Key(deadKeys + id)), op}}
+}
+
+func (q Queue[T]) removeDead(ctx context.Context, id string, choices ...kv.Txn) error {
 	if err := q.validate(); err != nil {
 		return err
 	}
-	res, err := q.keys().Txn(ctx, kv.Txn{If: []kv.Compare{kv.Exists(deadKeys + id)}, Then: []kv.Op{kv.DeleteOp(kv.Key(deadKeys + id)), op}})
+	res, err := q.commitJob(ctx, id, choices...)
 	switch {
 	case kv.OutcomeOf(err) != kv.OutcomeDone:
 		return err

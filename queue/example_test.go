@@ -73,6 +73,71 @@ func withStore(fn func(ctx context.Context, stop func(), db *replkv.DB)) {
 	fn(ctx, stop, db)
 }
 
+func ExampleUnique() {
+	withStore(func(ctx context.Context, _ func(), db *replkv.DB) {
+		reindex := queue.Queue[string]{Store: db, Prefix: "reindex/"}
+		first, err := reindex.Enqueue(ctx, "docs/7", queue.Unique("docs/7"))
+		check(err)
+		second, err := reindex.Enqueue(ctx, "docs/7", queue.Unique("docs/7"))
+		check(err)
+		fmt.Println(first == second) // true, unless a worker has taken the first job
+	})
+	// Output: true
+}
+
+func Example_urgentAndBulk() {
+	withStore(func(ctx context.Context, stop func(), db *replkv.DB) {
+		send := func(_ context.Context, mail string) error {
+			fmt.Println(mail)
+			stop()
+			return nil
+		}
+
+		urgent := queue.Queue[string]{Store: db, Prefix: "urgent/"}
+		bulk := queue.Queue[string]{Store: db, Prefix: "bulk/"}
+		slots := make(chan struct{}, 8)
+		do := func(ctx context.Context, job *queue.Job[string]) error {
+			select {
+			case slots <- struct{}{}:
+				defer func() { <-slots }()
+				return send(ctx, job.Value)
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}
+		ended := make(chan error, 2)
+		go func() { ended <- urgent.Work(ctx, 8, do) }()
+		go func() { ended <- bulk.Work(ctx, 6, do) }()
+
+		_, err := urgent.Enqueue(context.Background(), "your new password")
+		check(err)
+		<-ended
+		<-ended
+	})
+	// Output: your new password
+}
+
+func ExampleDaily() {
+	withStore(func(ctx context.Context, stop func(), db *replkv.DB) {
+		reports := queue.Queue[string]{Store: db, Prefix: "reports/"}
+		stop()
+
+		berlin, err := time.LoadLocation("Europe/Berlin")
+		check(err)
+		nightly := queue.Daily(2, 30, berlin)
+		err = reports.Repeat(ctx, "nightly-0230", nightly, "sales") // in every process, until ctx is done
+
+		fmt.Println(err)
+		saturday := nightly.Next(time.Date(2026, time.March, 28, 0, 0, 0, 0, time.UTC))
+		fmt.Println(saturday)
+		fmt.Println(nightly.Next(saturday)) // the clocks skip from 02:00 to 03:00
+	})
+	// Output:
+	// context canceled
+	// 2026-03-28 02:30:00 +0100 CET
+	// 2026-03-29 03:00:00 +0200 CEST
+}
+
 func ExampleQueue_Every() {
 	withStore(func(ctx context.Context, stop func(), db *replkv.DB) {
 		reports := queue.Queue[string]{Store: db, Prefix: "reports/", Drain: 20 * time.Second}
@@ -87,7 +152,7 @@ func ExampleQueue_Every() {
 }
 
 // daily is a Schedule for a full hour in a location. A cron library's schedule fits in the same
-// way.
+// way. In a real program, use queue.Daily, which also handles an hour that the clocks skip.
 type daily struct {
 	hour int
 	in   *time.Location

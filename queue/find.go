@@ -21,7 +21,8 @@ import (
 // Job usually reads a few keys, however many jobs wait. For a running job, it reads a key for each
 // job that runs. It searches the waiting jobs for a job that:
 //
-//   - waits again after an attempt, or is periodic;
+//   - waits again after an attempt and has no key of [Unique], or is periodic;
+//   - has a key of Unique, and was last moved by a release before v0.9.0;
 //   - was added or rescheduled by a release before v0.7.0;
 //   - was rescheduled, and lacks the key that [Queue.Reschedule] writes to find it;
 //   - is run by a worker that could get no lease, as on a full store.
@@ -143,7 +144,7 @@ func (l *lookup) run(ctx context.Context) (kv.Item, error) {
 		item.Key = first // a wrapper that adds a prefix to keys may not remove it from the results of a Txn
 		return item, nil
 	}
-	for _, place := range []func(context.Context) (kv.Item, error){l.followHint, l.dead, l.running} {
+	for _, place := range []func(context.Context) (kv.Item, error){l.followMark, l.followHint, l.dead, l.running} {
 		item, err := place(ctx)
 		if errors.Is(err, kv.ErrPermissionDenied) {
 			l.refused = cmp.Or(l.refused, err)
@@ -154,12 +155,35 @@ func (l *lookup) run(ctx context.Context) (kv.Item, error) {
 	return l.search(ctx, waitingKeys) // a job that has failed is usually among the first
 }
 
+func (l *lookup) followMark(ctx context.Context) (kv.Item, error) {
+	if !isUnique(l.id) {
+		return kv.Item{}, nil
+	}
+	for mark, err := range l.keys.Scan(ctx, waitingMarks(l.id), kv.AtLeast(l.rev), kv.AtRevision(l.rev)) {
+		if err != nil {
+			return kv.Item{}, err
+		}
+		if item, err := l.follow(ctx, mark); err != nil || item.Key != "" {
+			return item, err
+		}
+	}
+	return kv.Item{}, nil
+}
+
 func (l *lookup) followHint(ctx context.Context) (kv.Item, error) {
 	hint, err := l.get(ctx, movedKeys+l.id)
 	l.hinted = hint.Key != ""
-	key := string(hint.Value)
-	if err != nil || !strings.HasPrefix(key, waitingKeys) || idIn(key) != l.id {
+	if err != nil {
 		return kv.Item{}, err
+	}
+	return l.follow(ctx, hint)
+}
+
+// follow reads the waiting key that a hint or a mark holds.
+func (l *lookup) follow(ctx context.Context, pointer kv.Item) (kv.Item, error) {
+	key := string(pointer.Value)
+	if !strings.HasPrefix(key, waitingKeys) || idIn(key) != l.id {
+		return kv.Item{}, nil
 	}
 	return l.get(ctx, key)
 }

@@ -2,6 +2,8 @@ package queue
 
 import (
 	"crypto/rand"
+	"crypto/sha256"
+	"encoding/base32"
 	mathrand "math/rand/v2"
 	"slices"
 	"strconv"
@@ -119,6 +121,18 @@ func appendBase36(id []byte, n uint64, digits int) []byte {
 func withRandomEnd(id []byte) string {
 	return string(append(id, rand.Text()[:idLength-len(id)]...))
 }
+
+// uniqueMark begins the ID of a job with a key of Unique, and no other. 80 bits of the key's hash
+// follow, because the ID is all that workers of every release keep. The rest is random.
+const uniqueMark, uniquePrefixLength = "U0", 18
+
+// uniquePrefix returns how the IDs of the jobs with a key begin.
+func uniquePrefix(key string) string {
+	sum := sha256.Sum256([]byte(key))
+	return (uniqueMark + base32.StdEncoding.EncodeToString(sum[:]))[:uniquePrefixLength]
+}
+
+func isUnique(id string) bool { return len(id) == idLength && strings.HasPrefix(id, uniqueMark) }
 
 // periodMark begins the ID of a periodic job, and no other: it is neither hexadecimal nor base32.
 // The period follows, as nanoseconds in base 36. The ID is the only place for it that workers of

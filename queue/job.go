@@ -68,21 +68,30 @@ func (w *worker[T]) run(p position) {
 		w.returned(p)
 		ctx, cancel := w.withGrace()
 		defer cancel()
-		if job.finishing.Load() { // a local read is cheaper than a write that has no effect
-			if _, err := w.keys.Get(ctx, p.key, kv.AtLeast(p.rev)); errors.Is(err, kv.ErrNotFound) {
-				return
-			}
-		}
 		// If this fails, Work is stopping, and another worker rescues the job.
-		w.retry(ctx, func(ctx context.Context) error {
-			if err != nil {
-				return w.fail(ctx, p, err, interrupted)
-			}
-			return w.commit(ctx, p.leave(kv.DeleteOp(kv.Key(valueKeys+p.id))))
-		})
+		if w.settle(ctx, job, err, interrupted) == nil && isUnique(p.id) {
+			w.retry(ctx, func(ctx context.Context) error { return w.passTurn(ctx, p.id, p.rev) })
+			w.sweep(ctx)
+		}
 	}()
 	err = guard(func() error { return w.attempt(job) })
 	w.logPanic(p, err)
+}
+
+// settle stores the result of an attempt.
+func (w *worker[T]) settle(ctx context.Context, job *Job[T], result error, interrupted bool) error {
+	p := job.at
+	if job.finishing.Load() { // a local read is cheaper than a write that has no effect
+		if _, err := w.keys.Get(ctx, p.key, kv.AtLeast(p.rev)); errors.Is(err, kv.ErrNotFound) {
+			return nil
+		}
+	}
+	return w.retry(ctx, func(ctx context.Context) error {
+		if result != nil {
+			return w.fail(ctx, p, result, interrupted)
+		}
+		return w.commit(ctx, p.remove())
+	})
 }
 
 func (w *worker[T]) attempt(job *Job[T]) error {

@@ -25,6 +25,7 @@ const (
 	everyKeys   = "every/"                 // + the name that Repeat was given; holds when the latest period began
 	latestKeys  = "latest/"                // + the same name; holds the ID of the latest job
 	movedKeys   = "moved/"                 // + ID; a hint with a TTL, which holds the key that Reschedule gave the job
+	uniqueKeys  = "unique/"                // + the beginning of an ID, and more; see mark.go
 )
 
 // streaksKey holds the streaks of a periodic job. It is beside the record, so that the same rights
@@ -67,6 +68,8 @@ type history struct {
 	// Alone is true if the job is suspected of killing its worker. While it waits, it must run
 	// without neighbours. While it runs, it has none.
 	Alone bool `json:"alone,omitempty"`
+	// Blocked is true if the job is delayed only because one with the same key of Unique was running.
+	Blocked bool `json:"blocked,omitempty"`
 	// Deaths is how many of the latest attempts that counted have ended with their worker.
 	Deaths int `json:"deaths,omitempty"`
 	// Waits is how often a busy worker has set the job aside in order to run it alone.
@@ -111,10 +114,40 @@ func (q Queue[T]) parse(item kv.Item) (p position, err error) {
 	return p, nil
 }
 
-// leave returns a transaction that replaces p's key with whatever op does, unless the job has
-// moved. It is safe to repeat.
-func (p position) leave(op kv.Op) kv.Txn {
-	return kv.Txn{If: []kv.Compare{kv.RevisionIs(p.key, p.rev)}, Then: []kv.Op{kv.DeleteOp(kv.Key(p.key)), op}}
+// leave returns a transaction that replaces p's key with whatever ops do, unless the job has
+// moved. It is safe to repeat, and a full store admits it with one small put.
+func (p position) leave(ops ...kv.Op) kv.Txn {
+	return kv.Txn{If: []kv.Compare{kv.RevisionIs(p.key, p.rev)}, Then: append([]kv.Op{kv.DeleteOp(kv.Key(p.key))}, ops...)}
+}
+
+// nextKey is waitingKey, but never returns p's own key, which a transaction could not both delete
+// and put.
+func (p position) nextKey(delay time.Duration) string {
+	if key := waitingKey(p.id, delay); key != p.key {
+		return key
+	}
+	return waitingKey(p.id, max(delay, 0)+time.Nanosecond)
+}
+
+// moveTo returns a transaction that makes the job wait under key, or makes it a dead letter.
+func (p position) moveTo(key string, h history) kv.Txn {
+	move := p.leave(h.setOp(key))
+	switch {
+	case !isUnique(p.id):
+		return move
+	case strings.HasPrefix(key, deadKeys):
+		return with(move, replaceMark(p.markKey(), p.rev))
+	}
+	return with(move, replaceMark(p.markKey(), p.rev, setWaitingMark(key)))
+}
+
+// remove returns a transaction that deletes the job.
+func (p position) remove() kv.Txn {
+	remove := p.leave(kv.DeleteOp(kv.Key(valueKeys + p.id)))
+	if isUnique(p.id) {
+		return with(remove, replaceMark(p.markKey(), p.rev))
+	}
+	return remove
 }
 
 // defaultBackoff varies, so that jobs that have failed together do not all return together.

@@ -147,9 +147,9 @@ func (s setback) key(id string) string {
 
 // move gives a job another key and history, unless it has moved.
 func (w *worker[T]) move(ctx context.Context, p position, key string, h history) (kv.TxnResult, error) {
-	res, err := w.keys.Txn(ctx, p.leave(h.setOp(key)))
+	res, err := w.keys.Txn(ctx, p.moveTo(key, h))
 	if errors.Is(err, kv.ErrTooLarge) || errors.Is(err, kv.ErrQuota) {
-		return w.keys.Txn(ctx, p.leave(h.shortened().setOp(key)))
+		return w.keys.Txn(ctx, p.moveTo(key, h.shortened()))
 	}
 	return res, err
 }

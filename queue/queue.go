@@ -86,6 +86,9 @@ type options struct {
 	dedup  bool
 	key    string
 	window time.Duration
+
+	unique    bool
+	uniqueKey string
 }
 
 func optionsOf(opts []Option) (o options) {
@@ -112,7 +115,7 @@ func Dedup(key string, window time.Duration) Option {
 // Enqueue adds a job and returns its ID. If the outcome of a failed call is unknown, calling it
 // again may add the job twice, unless you use Dedup.
 func (q Queue[T]) Enqueue(ctx context.Context, value T, opts ...Option) (id string, err error) {
-	if o := optionsOf(opts); o.dedup {
+	if o := optionsOf(opts); o.dedup || o.unique {
 		_, err = q.Store.Update(ctx, func(tx *kv.Tx) error {
 			id, err = q.EnqueueIn(tx, value, opts...)
 			return err
@@ -154,6 +157,9 @@ func (q Queue[T]) add(tx *kv.Tx, id string, value T, opts ...Option) (string, er
 	if err := q.validate(); err != nil {
 		return "", err
 	}
+	if o.unique && o.uniqueKey == "" {
+		return "", noUniqueKey()
+	}
 	own := tx.For(q.Store).Sub(q.Prefix)
 	if o.dedup {
 		if o.key == "" || kv.ValidateLeaseTTL(o.window) != nil {
@@ -163,13 +169,16 @@ func (q Queue[T]) add(tx *kv.Tx, id string, value T, opts ...Option) (string, er
 			return string(seen.Value), err
 		}
 	}
-	err := q.values().In(tx).Set(id, value)
-	if err == nil {
-		key := firstKey(id)
-		if key == "" { // a periodic job
-			key = waitingKey(id, o.delay)
+	var twin string
+	var err error
+	if o.unique {
+		if twin, err = q.waitingTwin(own, o.uniqueKey); err != nil {
+			return "", err
 		}
-		err = own.Set(key, nil)
+		id = cmp.Or(twin, withRandomEnd([]byte(uniquePrefix(o.uniqueKey))))
+	}
+	if twin == "" {
+		err = q.insert(tx, id, value, o.delay)
 	}
 	if err == nil && o.dedup {
 		err = own.Set(seenKeys+o.key, []byte(id), kv.TTL(o.window))
@@ -178,6 +187,22 @@ func (q Queue[T]) add(tx *kv.Tx, id string, value T, opts ...Option) (string, er
 		return "", err
 	}
 	return id, nil
+}
+
+// insert writes the keys of a new job.
+func (q Queue[T]) insert(tx *kv.Tx, id string, value T, delay time.Duration) error {
+	if err := q.values().In(tx).Set(id, value); err != nil {
+		return err
+	}
+	own := tx.For(q.Store).Sub(q.Prefix)
+	key := firstKey(id)
+	if key == "" { // a periodic or unique job
+		key = waitingKey(id, delay)
+	}
+	if err := own.Set(key, nil); err != nil || !isUnique(id) {
+		return err
+	}
+	return own.Set(waitingMark(key), []byte(key))
 }
 
 // Counts is the number of jobs in each state.

@@ -44,6 +44,9 @@ func (w *worker[T]) rescue(ctx context.Context, truce time.Time) error {
 			if err := w.fail(ctx, p, cause, false); err != nil {
 				return err
 			}
+			if err := w.passTurn(ctx, p.id, p.rev); err != nil {
+				return err
+			}
 		}
 	}
 	return w.awaitDeparture(ctx, alive, rev)

@@ -112,6 +112,7 @@ type crew[T any] struct {
 	lapsed atomic.Bool
 
 	panics, deadLetters limitedLog
+	sweeper             sweeper
 
 	freed   chan struct{} // signals that running has shrunk
 	mu      sync.Mutex    // protects running and its slots

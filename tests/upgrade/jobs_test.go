@@ -100,7 +100,26 @@ func shareQueue(t *testing.T, commit string) {
 	} else {
 		want(old("finish"), "e#2")
 	}
-	for _, prefix := range []string{"q/values/", "q/waiting/", "q/running/", "q/dead/"} {
+
+	// It runs unique jobs, and a request that arrives meanwhile is not lost. This release deletes the
+	// keys that it leaves.
+	if commit != format3 { // that program still holds its job
+		unique := func(value, key string) {
+			_, err := q.Enqueue(ctx, value, queue.Unique(key))
+			must(t, err)
+		}
+		unique("f", "never again")
+		want(old("finish"), "f#1")
+		unique("g", "again")
+		unique("merged", "again")
+		want(old("hold"), "g#1")
+		unique("h", "again")
+		unique("merged", "again")
+		want(work(finish), "h#1")
+		revoke()
+		want(work(finish), "g#2")
+	}
+	for _, prefix := range []string{"q/values/", "q/waiting/", "q/running/", "q/dead/", "q/unique/"} {
 		if n, err := db.Count(ctx, kv.Prefix(prefix)); n != 0 || err != nil {
 			t.Errorf("%d keys are left below %s, %v", n, prefix, err)
 		}
