@@ -21,7 +21,7 @@ func afterDeath(h history, maxAttempts int) (alone, dead bool) {
 // maxChargedDeaths is how many deaths in a row still count once a job has outlived an attempt.
 const maxChargedDeaths = 2
 
-// acquitted returns the history of a job whose function has returned an error. The job may merely
+// acquitted returns the history of a job whose function has returned by itself. The job may merely
 // have run beside one that kills its process, so it gets back most of the attempts that deaths took.
 func (h history) acquitted() history {
 	h.Attempts -= max(h.Deaths-maxChargedDeaths, 0)

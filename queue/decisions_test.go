@@ -26,6 +26,8 @@ func TestSetback(t *testing.T) {
 		{name: "second death at the quota", was: history{Attempts: 2, Error: died.shortened().Error, Deaths: 1}, err: errOrphan, attempts: 2},
 		{name: "error after two deaths", was: history{Attempts: 3, Deaths: 2}, err: errors.New("no"), attempts: 3},
 		{name: "error after nine deaths", was: history{Attempts: 10, Deaths: 9, Alone: true}, err: errors.New("no"), attempts: 3},
+		{name: "postponed after nine deaths", was: history{Attempts: 10, Deaths: 9, Alone: true}, err: Postpone(0), attempts: 2},
+		{name: "interrupted after nine deaths", was: history{Attempts: 10, Deaths: 9, Alone: true}, err: errors.New("no"), interrupted: true, attempts: 9, alone: true},
 		{name: "last error after two deaths", was: history{Attempts: 10, Deaths: 2, Alone: true}, err: errors.New("no"), attempts: 10, dead: true},
 		{name: "death before the last attempt", was: history{Attempts: 9}, err: errOrphan, attempts: 9, alone: true},
 		{name: "last attempt with neighbours", was: history{Attempts: 10}, err: errOrphan, attempts: 10, alone: true},

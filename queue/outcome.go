@@ -77,6 +77,10 @@ const maxErrorBytes, shortErrorBytes = 2048, 32
 // setback judges the error of an attempt. It calls the program's code, so it needs a guard.
 func (q Queue[T]) setback(p position, err error, interrupted bool) setback {
 	permanent := errors.Is(err, ErrPermanent)
+	died := errors.Is(err, errOrphan)
+	if !died && !permanent && !interrupted {
+		p.history = p.acquitted()
+	}
 	uncounted := history{Attempts: p.Attempts - 1, Error: p.Error, Deaths: p.Deaths, WrongKeys: p.WrongKeys}
 	uncounted.Alone = p.Alone && p.Attempts >= q.maxAttempts() // or the next death would earn the job yet another attempt
 	delay, putOff := errors.AsType[postponed](err)
@@ -94,10 +98,6 @@ func (q Queue[T]) setback(p position, err error, interrupted bool) setback {
 		return setback{history: uncounted, pause: defaultBackoff(3), reported: true}
 	case sealed.NeedsOtherKeys(err) && !errors.Is(err, sealed.ErrChanged):
 		return afterWrongKey(uncounted, err)
-	}
-	died := errors.Is(err, errOrphan)
-	if !died && !permanent {
-		p.history = p.acquitted()
 	}
 	s := q.counted(p, err.Error())
 	if died {

@@ -48,8 +48,8 @@ type Queue[T any] struct {
 	// Work has no other jobs, which can take about twice as long as the longest of them. If every
 	// worker has a job that never ends, the waiting job never runs.
 	//
-	// If a job returns an error after more than two deaths in a row, only two of those still count,
-	// and Job.Attempt goes back.
+	// If a job returns an error or postpones itself after more than two deaths in a row, only two of
+	// those still count, and Job.Attempt goes back.
 	MaxAttempts int
 	// Backoff returns the pause after a failed attempt, the first of which is 1. By default, the
 	// pause begins at about a second, and doubles up to about an hour. It must be safe for
