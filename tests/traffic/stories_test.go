@@ -30,7 +30,7 @@ var stories = []story{
 // untried has the functions that no story runs, by the reason.
 var untried = map[string]string{
 	"one request, or a part of the traffic": "Add Delete DeleteRange Enqueue Get GetMany Grant KeepAliveOnce Leader Members Proclaim Ready " +
-		"Revision Revoke Set Status Sync TimeToLive TryAcquire TryLock Txn Update View",
+		"Revision Revoke Set Status Sync TimeToLive TryAcquire TryLock Txn UniqueID Update View",
 	"runs until it is stopped":       "Every KeepAlive Observe Repeat Run Watch",
 	"works like Acquire and Release": "Campaign Close Do Lock NewSession Resign ResumeSession Unlock",
 	"changes the members":            "AcceptData AddNonvoter AddVoter Promote Remove Shutdown ShutdownWith TransferLeadership Upgrade",
