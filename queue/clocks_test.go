@@ -23,7 +23,7 @@ func periodsAfterStarts(t *testing.T, s queue.Schedule, clocks ...string) string
 		synctest.Test(t, func(t *testing.T) {
 			now, err := time.Parse(layout, clock)
 			must(t, err)
-			time.Sleep(time.Until(now))
+			time.Sleep(time.Until(now) + 57*time.Second) // so the run lasts into the next minute
 			db, err := replkv.Open(replkv.Config{Dir: dir})
 			must(t, err)
 			defer db.Close()
@@ -46,6 +46,14 @@ func periodsAfterStarts(t *testing.T, s queue.Schedule, clocks ...string) string
 func TestRepeatAfterStartWithOldTime(t *testing.T) {
 	got := periodsAfterStarts(t, queue.Interval(24*time.Hour), "2025-05-20T08:00", "2025-05-01T08:00", "2025-05-20T08:05", "2025-05-21T00:00")
 	if want := "2025-05-01T00:00 2025-05-20T00:00 2025-05-21T00:00"; got != want {
+		t.Errorf("jobs for %s, want %s", got, want)
+	}
+}
+
+func TestRepeatWithOldTimeThatCrossesIntoPeriod(t *testing.T) {
+	got := periodsAfterStarts(t, queue.Daily(0, 0, time.UTC),
+		"2025-05-01T12:00", "2025-05-02T12:00", "2025-05-03T12:00", "2025-05-04T12:00", "2025-05-01T23:59", "2025-05-04T23:59")
+	if want := "2025-05-02T00:00 2025-05-03T00:00 2025-05-04T00:00 2025-05-05T00:00"; got != want {
 		t.Errorf("jobs for %s, want %s", got, want)
 	}
 }

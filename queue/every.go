@@ -43,10 +43,12 @@ type repetition struct {
 // old one. If a nightly job has run at 01:00, and you move it to 02:00 at 04:00, it runs again at
 // once. To avoid that, give the new schedule a new name.
 //
-// A clock that is wrong by more than an hour and a period adds jobs for the periods that it shows,
-// unless they have had one. That neither repeats nor stops the jobs of the other processes. Once it
-// has been corrected, the schedule goes on with the next period at the latest. So a period for
-// which the wrong clock has added a job too early can get a second one on time.
+// If clocks differ by more than an hour and a period, each adds jobs for the periods that it shows,
+// unless they have had one. That holds while the clock that is furthest ahead keeps calling Repeat.
+// Within three minutes after it has stopped or been corrected, the others add a job in each period
+// again, even if that has had one too early. Repeat cannot tell this from a lone process whose
+// clock has gone back. So that one repeats the periods that begin more than 90 seconds later, or a
+// period and a half if that is shorter.
 //
 // Repeat returns kv.ErrInvalidArgument when the schedule has no further period.
 func (q Queue[T]) Repeat(ctx context.Context, name string, s Schedule, value T, opts ...RepeatOption) error {

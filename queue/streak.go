@@ -14,8 +14,8 @@ import (
 type streak struct {
 	First time.Time `json:"first"`
 	Last  time.Time `json:"last"`
-	// Step orders the streaks by when they have last grown.
-	Step int64 `json:"step"`
+	// Outpaced is when its clock has begun it, or has last found a clock that is ahead at work.
+	Outpaced time.Time `json:"outpaced"`
 }
 
 // streaks are those of one periodic job, in the order in which they were last used. Invariant: the
@@ -50,26 +50,30 @@ func (all streaks) recorded() time.Time {
 func (all streaks) advance(s Schedule, now time.Time) (after streaks, due, next time.Time) {
 	i := all.fitting(s, now)
 	from := origin(s, time.Time{}, now)
+	own := streak{First: from, Last: from, Outpaced: now}
 	if i >= 0 {
-		from = all[i].Last
+		own = all[i]
 	}
-	begin, next := currentPeriod(s, from, now)
+	if slices.ContainsFunc(all[i+1:], func(c streak) bool { return c.Last.After(own.Last) }) {
+		own.Outpaced = now
+	}
+	begin, next := currentPeriod(s, own.Last, now)
 	switch {
-	case begin.IsZero() && i >= 0:
-		return all.with(all[i], i), time.Time{}, next
 	case begin.IsZero():
-		return all.with(streak{First: from, Last: from, Step: all.nextStep()}, -1), time.Time{}, next
-	case i >= 0 && begin.Equal(following(s, from)):
+		return all.with(own, i), time.Time{}, next
+	case i >= 0 && begin.Equal(following(s, own.Last)):
 		// A clock that was ahead must not silence the schedule once it has been corrected. So its
-		// periods count as handled only while it goes on adding jobs.
-		if !all.handled(begin) || !all.outpaced(all[i]) {
+		// periods count as handled only until its next look is overdue.
+		look := min(max(begin.Sub(own.Last), next.Sub(begin)), maxIdle)
+		if !all.handled(begin) || now.Sub(own.Outpaced) > look+look/2 {
 			due = begin
 		}
-		return all.with(streak{First: all[i].First, Last: begin, Step: all.nextStep()}, i), due, next
+		own.Last = begin
+		return all.with(own, i), due, next
 	case !all.handled(begin):
 		due = begin
 	}
-	return all.with(streak{First: begin, Last: begin, Step: all.nextStep()}, -1), due, next
+	return all.with(streak{First: begin, Last: begin, Outpaced: now}, -1), due, next
 }
 
 // fitting returns the index of the streak from which a clock goes on, or -1. That is the final one,
@@ -92,18 +96,6 @@ func (all streaks) fitting(s Schedule, now time.Time) int {
 
 func (all streaks) handled(period time.Time) bool {
 	return slices.ContainsFunc(all, func(c streak) bool { return !period.Before(c.First) && !period.After(c.Last) })
-}
-
-// outpaced reports whether a streak that is ahead of own has grown since own has.
-func (all streaks) outpaced(own streak) bool {
-	return slices.ContainsFunc(all, func(c streak) bool { return c.Last.After(own.Last) && c.Step > own.Step })
-}
-
-func (all streaks) nextStep() (step int64) {
-	for _, c := range all {
-		step = max(step, c.Step)
-	}
-	return step + 1
 }
 
 // with returns a copy that ends with c, and lacks the streak with the index replaced, unless that is -1.

@@ -3,10 +3,13 @@ package queue
 import (
 	"encoding/json"
 	"fmt"
+	"math/rand/v2"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // onTheHour is like an Interval of an hour, but a new name gets no job at once.
@@ -55,6 +58,54 @@ func TestStreaks(t *testing.T) {
 		}
 		if got := strings.Join(jobs, " "); got != c.jobs {
 			t.Errorf("%s: jobs for %s, want %s", c.name, got, c.jobs)
+		}
+	}
+}
+
+// Two replicas have the right time, and a third is off by whole periods until it is corrected. They
+// look as often as Repeat does, so all at the same moments, and in random order.
+func TestStreaksOfReplicas(t *testing.T) {
+	start := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	for _, c := range []struct {
+		s                 Schedule
+		period, off, span time.Duration
+	}{
+		{Interval(10 * time.Second), 10 * time.Second, 2 * time.Hour, 3 * time.Hour},
+		{Interval(time.Minute), time.Minute, 8 * time.Hour, 12 * time.Hour},
+		{Interval(time.Hour), time.Hour, 8 * time.Hour, 48 * time.Hour},
+		{Daily(0, 0, time.UTC), 24 * time.Hour, 3 * 24 * time.Hour, 12 * 24 * time.Hour},
+	} {
+		for _, off := range []time.Duration{c.off, -c.off} {
+			rng := rand.New(rand.NewPCG(sweep.Seed(), 0))
+			look := min(c.period, maxIdle)
+			corrected := start.Add(c.span + c.period/2)
+			resumed := corrected.Add(2 * look)
+			var all streaks
+			jobs := map[time.Time]int{}
+			repeated, missed := 0, 0
+			for now := start; now.Before(resumed.Add(2 * c.period)); now = now.Add(look) {
+				onTime := false
+				for _, replica := range rng.Perm(3) {
+					clock := now
+					if replica == 0 && now.Before(corrected) {
+						clock = now.Add(off)
+					}
+					var due time.Time
+					all, due, _ = all.advance(c.s, clock)
+					onTime = onTime || due.Equal(now)
+					jobs[due]++
+					if !due.IsZero() && jobs[due] > 1 && now.Before(corrected) {
+						repeated++
+					}
+				}
+				begins := now.After(start) && now.Equal(now.Truncate(c.period))
+				if begins && (jobs[now] == 0 || now.After(resumed) && !onTime) {
+					missed++
+				}
+			}
+			if repeated > 0 || missed > 0 {
+				t.Errorf("seed %d, periods of %v, off by %v: %d repeated, %d missed", sweep.Seed(), c.period, off, repeated, missed)
+			}
 		}
 	}
 }
