@@ -23,8 +23,11 @@ const maxChargedDeaths = 2
 
 // acquitted returns the history of a job whose function has returned by itself. The job may merely
 // have run beside one that kills its process, so it gets back most of the attempts that deaths took.
-func (h history) acquitted() history {
-	h.Attempts -= max(h.Deaths-maxChargedDeaths, 0)
+// It may also kill the process whenever it has neighbours, so it gets at most maxAttempts in all.
+func (h history) acquitted(maxAttempts int) history {
+	refund := max(min(h.Deaths-maxChargedDeaths, maxAttempts-h.Refunded), 0)
+	h.Attempts -= refund
+	h.Refunded += refund
 	h.Deaths = 0
 	return h
 }

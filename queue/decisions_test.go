@@ -47,6 +47,27 @@ func TestSetback(t *testing.T) {
 	}
 }
 
+// A job kills its process whenever it has neighbours, and returns when it is alone.
+func TestDeathsAreBounded(t *testing.T) {
+	q := Queue[int]{MaxAttempts: 25}
+	for _, result := range []error{errors.New("no"), Postpone(0)} {
+		var s setback
+		deaths := 0
+		for i := 0; i < 1000 && !s.dead; i++ {
+			s.Attempts++
+			err := result
+			if !s.Alone {
+				err = errOrphan
+				deaths++
+			}
+			s = q.setback(position{history: s.history}, err, false)
+		}
+		if deaths > 2*q.MaxAttempts {
+			t.Errorf("%v: %d deaths with %d attempts", result, deaths, q.MaxAttempts)
+		}
+	}
+}
+
 func TestTurns(t *testing.T) {
 	perStep := make([]int, 6)
 	for i := range 100 {

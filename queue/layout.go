@@ -72,6 +72,8 @@ type history struct {
 	Blocked bool `json:"blocked,omitempty"`
 	// Deaths is how many of the latest attempts that counted have ended with their worker.
 	Deaths int `json:"deaths,omitempty"`
+	// Refunded is how many attempts the job has got back after deaths.
+	Refunded int `json:"refunded,omitempty"`
 	// Waits is how often a busy worker has set the job aside in order to run it alone.
 	Waits int `json:"waits,omitempty"`
 	// WrongKeys is how often the job's function has lacked an encryption key since the last attempt

@@ -79,9 +79,9 @@ func (q Queue[T]) setback(p position, err error, interrupted bool) setback {
 	permanent := errors.Is(err, ErrPermanent)
 	died := errors.Is(err, errOrphan)
 	if !died && !permanent && !interrupted {
-		p.history = p.acquitted()
+		p.history = p.acquitted(q.maxAttempts())
 	}
-	uncounted := history{Attempts: p.Attempts - 1, Error: p.Error, Deaths: p.Deaths, WrongKeys: p.WrongKeys}
+	uncounted := history{Attempts: p.Attempts - 1, Error: p.Error, Deaths: p.Deaths, Refunded: p.Refunded, WrongKeys: p.WrongKeys}
 	uncounted.Alone = p.Alone && p.Attempts >= q.maxAttempts() // or the next death would earn the job yet another attempt
 	delay, putOff := errors.AsType[postponed](err)
 	switch {
@@ -132,8 +132,8 @@ func afterWrongKey(h history, err error) setback {
 
 // counted returns the default setback for an attempt that counts.
 func (q Queue[T]) counted(p position, reason string) setback {
-	return setback{history: history{Attempts: p.Attempts, Error: reason[:min(len(reason), maxErrorBytes)]}, pause: defaultBackoff(p.Attempts),
-		dead: p.Attempts >= q.maxAttempts(), reported: true}
+	h := history{Attempts: p.Attempts, Error: reason[:min(len(reason), maxErrorBytes)], Refunded: p.Refunded}
+	return setback{history: h, pause: defaultBackoff(p.Attempts), dead: p.Attempts >= q.maxAttempts(), reported: true}
 }
 
 func (q Queue[T]) maxAttempts() int { return cmp.Or(q.MaxAttempts, 10) }
