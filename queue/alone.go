@@ -47,7 +47,7 @@ func (w *worker[T]) claimAlone(p position) error {
 		return w.claim([]position{p})
 	}
 	wait, aside := patience(p.Waits), p
-	aside.key = waitingKey(p.id, 2*wait)
+	aside.key = p.nextKey(2 * wait)
 	aside.Waits = p.Waits + 1
 	aside.Claimed = false
 	aside.Blocked = false

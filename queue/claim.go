@@ -121,12 +121,13 @@ func (w *worker[T]) claim(jobs []position) error {
 
 // claimOf returns where a waiting job is once this worker has claimed it, except for the revision.
 func (w *worker[T]) claimOf(p position) position {
-	p.key = runningKeys + w.name + "/" + p.id
 	p.Attempts++
 	p.Blocked = false
 	p.Claimed = w.lease == 0
 	if p.Claimed {
-		p.key = waitingKey(p.id, leaselessClaim)
+		p.key = p.nextKey(leaselessClaim)
+	} else {
+		p.key = runningKeys + w.name + "/" + p.id
 	}
 	return p
 }

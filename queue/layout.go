@@ -44,7 +44,7 @@ const stampLayout = "20060102T150405.000000000"
 func stamp(t time.Time) string { return t.UTC().Format(stampLayout) }
 
 // waitingKey returns the key for a job that begins to wait at this moment. A job from Enqueue gets
-// firstKey instead.
+// firstKey instead, and one that may already have a waiting key needs nextKey.
 func waitingKey(id string, delay time.Duration) string {
 	if delay <= 0 {
 		return readyKeys + stamp(time.Now()) + "/" + id

@@ -138,11 +138,11 @@ func (q Queue[T]) counted(p position, reason string) setback {
 
 func (q Queue[T]) maxAttempts() int { return cmp.Or(q.MaxAttempts, 10) }
 
-func (s setback) key(id string) string {
+func (s setback) key(p position) string {
 	if s.dead {
-		return deadKeys + id
+		return deadKeys + p.id
 	}
-	return waitingKey(id, s.pause)
+	return p.nextKey(s.pause)
 }
 
 // move gives a job another key and history, unless it has moved.
@@ -163,7 +163,7 @@ func (w *worker[T]) fail(ctx context.Context, p position, cause error, interrupt
 		cause = fmt.Errorf("handle an error of type %T: %w", cause, broken)
 		s = w.q.counted(p, cause.Error())
 	}
-	res, err := w.move(ctx, p, s.key(p.id), s.history)
+	res, err := w.move(ctx, p, s.key(p), s.history)
 	if kv.OutcomeOf(err) != kv.OutcomeDone {
 		return err
 	}

@@ -139,7 +139,7 @@ func (w *worker[T]) unblockOne(ctx context.Context, marks []mark) error {
 		}
 		h := m.job.history
 		h.Blocked = false
-		res, err := w.move(ctx, m.job, waitingKey(m.job.id, 0), h)
+		res, err := w.move(ctx, m.job, m.job.nextKey(0), h)
 		if errors.Is(err, kv.ErrQuota) { // the job becomes due by itself
 			return nil
 		}

@@ -205,32 +205,54 @@ func TestUniqueAfterWorkerDies(t *testing.T) {
 	}
 }
 
-// A worker has no lease on a full store, and may only replace keys.
+// onFullStore returns a queue whose store has become full after prepare. A worker has no lease
+// there, and may only replace keys.
+func onFullStore(t *testing.T, prepare func(jobs)) jobs {
+	var quota int64
+	c := replkvtest.NewCluster(t, 1, replkvtest.WithConfig(func(_ int, c *replkv.Config) { c.QuotaBytes = quota }))
+	q := jobs{Store: c.DB(0), Prefix: "q/", OnFailure: func(queue.Failure) {}}
+	prepare(q)
+	quota = 1 << 20
+	for i := range 4 {
+		other := make([]byte, quota/2)
+		rand.Read(other)
+		_, err := c.DB(0).Set(t.Context(), fmt.Sprint(i), other)
+		must(t, err)
+	}
+	c.Stop(0)
+	c.Restart(0)
+	time.Sleep(5 * time.Second)
+	q.Store = c.Client()
+	return q
+}
+
+// A claim without a lease delays the job by 10 minutes too.
+func TestPauseAsLongAsClaimWithoutLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := onFullStore(t, func(q jobs) { enqueue(t, q, "a") })
+		d := newDiary()
+		stop := work(t, q, 1, func(ctx context.Context, j *job) error {
+			d.note(ctx, j)
+			return queue.Postpone(10 * time.Minute)
+		})
+		time.Sleep(10 * time.Second)
+		stop()
+		d.want(t, "a#1@0")
+	})
+}
+
 func TestUniqueOnFullStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var quota int64
-		c := replkvtest.NewCluster(t, 1, replkvtest.WithConfig(func(_ int, c *replkv.Config) { c.QuotaBytes = quota }))
-		q := jobs{Store: c.DB(0), Prefix: "q/", OnFailure: func(queue.Failure) {}}
-		stop := work(t, q, 1, untilStopped)
-		enqueue(t, q, "twin", sameKey)
-		wantCounts(t, q, queue.Counts{Running: 1})
-		enqueue(t, q, "twin", sameKey)
-		stop()
-		quota = 1 << 20
-		for i := range 4 {
-			other := make([]byte, quota/2)
-			rand.Read(other)
-			_, err := c.DB(0).Set(t.Context(), fmt.Sprint(i), other)
-			must(t, err)
-		}
-		c.Stop(0)
-		c.Restart(0)
-		time.Sleep(5 * time.Second)
-
-		q.Store = c.Client()
+		q := onFullStore(t, func(q jobs) {
+			stop := work(t, q, 1, untilStopped)
+			enqueue(t, q, "twin", sameKey)
+			wantCounts(t, q, queue.Counts{Running: 1})
+			enqueue(t, q, "twin", sameKey)
+			stop()
+		})
 		d := newDiary()
 		var failed atomic.Bool
-		stop = work(t, q, 2, func(ctx context.Context, j *job) error {
+		stop := work(t, q, 2, func(ctx context.Context, j *job) error {
 			d.lasts(10*time.Second)(ctx, j)
 			if !failed.Swap(true) {
 				return queue.RetryAfter(time.Second, errors.New(strings.Repeat("long ", 100)))
