@@ -241,15 +241,19 @@ func TestPauseAsLongAsClaimWithoutLease(t *testing.T) {
 	})
 }
 
+// enqueueTwins returns a function that leaves two jobs with one key ready.
+func enqueueTwins(t *testing.T) func(jobs) {
+	return func(q jobs) {
+		defer work(t, q, 1, untilStopped)()
+		enqueue(t, q, "twin", sameKey)
+		wantCounts(t, q, queue.Counts{Running: 1})
+		enqueue(t, q, "twin", sameKey)
+	}
+}
+
 func TestUniqueOnFullStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := onFullStore(t, func(q jobs) {
-			stop := work(t, q, 1, untilStopped)
-			enqueue(t, q, "twin", sameKey)
-			wantCounts(t, q, queue.Counts{Running: 1})
-			enqueue(t, q, "twin", sameKey)
-			stop()
-		})
+		q := onFullStore(t, enqueueTwins(t))
 		d := newDiary()
 		var failed atomic.Bool
 		stop := work(t, q, 2, func(ctx context.Context, j *job) error {
@@ -423,4 +427,29 @@ func uniqueUnderLoad(t *testing.T, seed uint64) {
 		}
 	}
 	wantNoKeys(t, at(0))
+}
+
+func TestPurgeDeletesMarksInSmallTransactions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := replkvtest.NewCluster(t, 1, replkvtest.WithConfig(func(_ int, c *replkv.Config) { c.MaxTxnOps = 20 })).DB(0)
+		q := jobs{Store: db, Prefix: "q/"}
+		for i := range 16 {
+			enqueue(t, q, "", queue.Unique(fmt.Sprint(i)))
+		}
+		if n, err := q.Purge(t.Context(), queue.Ready); n != 16 || err != nil {
+			t.Errorf("Purge returned %d, %v, want 16", n, err)
+		}
+		wantNoKeys(t, q)
+	})
+}
+
+func TestPurgeDeletesTurnOfClaimWithoutLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := onFullStore(t, enqueueTwins(t))
+		defer work(t, q, 2, untilStopped)()
+		wantCounts(t, q, queue.Counts{Delayed: 2})
+		_, err := q.Purge(t.Context(), queue.Delayed)
+		must(t, err)
+		wantNoKeys(t, q)
+	})
 }
