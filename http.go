@@ -19,8 +19,9 @@ import (
 //	GET    /v1/keys?prefix=P&wait=N            a page of items; wait holds it back until a change
 //
 // Authenticate callers in a handler around this one, and pass them to Authorize in the request's
-// context. gRPC's interceptors do not run, and headers never become metadata. Leave the body
-// unread, which [http.Request.FormValue] does not. To serve the routes below a path, use [http.StripPrefix].
+// context. gRPC's interceptors do not run, and headers never become metadata. To serve the routes
+// below a path, use [http.StripPrefix]. Your handlers must not read the body, as [http.Request.FormValue]
+// does, and one that replaces it must set ContentLength.
 //
 // Your server limits connections, their time and their memory. A list that waits gets up to 50 s on top of
 // the server's WriteTimeout. It ends with status 503 when the store or the server begins to shut down.
@@ -28,12 +29,14 @@ func (db *DB) ClientHandler(opts ...ServiceOption) http.Handler { return db.webH
 
 func (db *DB) webHandler(opts ...ServiceOption) *web.Handler {
 	keys := service.NewKeys(serviceBackend{db}, db.serviceOptions(opts), web.RoomBytes(db.cfg.sizes().Budget)>>20)
-	return &web.Handler{Store: keys, Audit: db.audit, KeyBytes: db.cfg.MaxKeyBytes, ValueBytes: db.cfg.MaxValueBytes, Stopping: db.clients().polls}
+	return &web.Handler{Store: keys, Audit: db.audit, KeyBytes: db.cfg.MaxKeyBytes, ValueBytes: db.cfg.MaxValueBytes,
+		Stopping: db.clients().polls, Shutdowns: &db.clients().servers}
 }
 
 // ServeHTTPS serves the routes of [DB.ClientHandler] to the holders of credentials from
 // "replkv secret issue --pem". They have the same rights as on the store's own port, and share its
-// limits. The server's certificate fits the name or the address that a client connects to.
+// limits. The server's certificate fits the name or the address that a client connects to. Call it
+// once, because the limits on memory in docs/limits.md apply to each listener.
 //
 // ServeHTTPS closes l. It returns nil once the store has stopped, and ErrInvalidConfig if the store
 // has no Config.Secret.

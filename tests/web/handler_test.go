@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -42,7 +43,7 @@ func withApplication(t *testing.T, test func(*application)) {
 		mux.Handle("/", keys)
 		mux.Handle("/store/", http.MaxBytesHandler(http.StripPrefix("/store/", keys), 100))
 		mux.HandleFunc("/form/", func(w http.ResponseWriter, r *http.Request) {
-			r.FormValue("token")
+			r.WithContext(r.Context()).FormValue("token")
 			http.StripPrefix("/form", keys).ServeHTTP(w, r)
 		})
 		a := &application{newCaller(t, bufconn.Listen(socketBytes), nil), db, &http.Server{Handler: mux, ReadTimeout: 5 * time.Second, WriteTimeout: 5 * time.Second}}
@@ -91,5 +92,12 @@ func TestBodyThatDoesNotArriveIsNoEmptyValue(t *testing.T) {
 			t.Errorf("HTTP/1.0 without a length: %d", got)
 		}
 		a.want(200, "control", "GET /v1/keys/open/k", "")
+
+		empty, _ := http.NewRequest(http.MethodPut, "/v1/keys/open/k", nil)
+		answer := httptest.NewRecorder()
+		a.srv.Handler.ServeHTTP(answer, empty)
+		if answer.Code != 200 {
+			t.Errorf("a request without a body: %d %s", answer.Code, answer.Body)
+		}
 	})
 }

@@ -157,6 +157,29 @@ func TestSlowClientsKeepTheirRoom(t *testing.T) {
 	})
 }
 
+// Each size is busy in turn, with more slow uploads than its room holds.
+func TestMediumAndLargeValuesDoNotWaitForEachOther(t *testing.T) {
+	for busy, other := range map[int]int{250_000: largeBytes, largeBytes: 250_000} {
+		t.Run(fmt.Sprint(busy), func(t *testing.T) {
+			withSmallPort(t, 1000, func(c *caller) {
+				var callers sync.WaitGroup
+				for range 25 {
+					s := c.stall(fmt.Sprintf("PUT /v1/keys/up HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n", busy))
+					go io.Copy(s, slowly{strings.NewReader(large[:busy])})
+				}
+				began := time.Now()
+				for range 20 {
+					callers.Go(func() { c.want(200, "", "PUT /v1/keys/other", large[:other]) })
+				}
+				callers.Wait()
+				if took := time.Since(began); took > time.Second {
+					c.t.Errorf("the other uploads have taken %v", took)
+				}
+			})
+		})
+	}
+}
+
 // Whatever has ended a request, its room comes back.
 func TestRoomComesBack(t *testing.T) {
 	withSmallPort(t, 1000, func(c *caller) {
@@ -227,6 +250,11 @@ func TestWaitingListsKeepTheirConnections(t *testing.T) {
 				c.t.Errorf("a further list gets %d", got)
 			}
 		}
+		for range 10 {
+			time.Sleep(time.Millisecond)
+			c.stall("GET /v1/keys/k HTTP/1.1\r\nHost: localhost\r\n\r\n").status() // and stays idle
+		}
+		c.client.CloseIdleConnections()
 		c.want(200, "", "PUT /v1/keys/k", "")
 		for i, s := range waiting {
 			if got := s.status(); got != 200 {

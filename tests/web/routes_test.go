@@ -3,13 +3,19 @@ package web
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/test/bufconn"
+
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/transport/memnet"
 )
 
 const notDone = `"outcome":"OUTCOME_NOT_DONE","reason":`
@@ -69,6 +75,12 @@ func TestSizes(t *testing.T) {
 		s.want(413, "", "PUT /v1/keys/"+strings.Repeat("k", 4097), "")
 		s.want(413, "", "GET /v1/keys?wait=1&prefix="+strings.Repeat("k", 100_000), "")
 		s.want(413, "", "GET /v1/keys?wait=1", "", slices.Repeat([]string{"Name", ""}, 1000)...)
+		for _, head := range []string{"Transfer-Encoding: chunked\r\nTrailer: " + strings.Repeat("t", 50_000), strings.Repeat("Name:\r\n", 1000) + "Content-Length: 1"} {
+			began := time.Now()
+			if got := s.stall("PUT /v1/keys/large HTTP/1.1\r\nHost: a\r\n" + head + "\r\n\r\n").status(); got != 413 || time.Since(began) > time.Second {
+				s.Errorf("%.40q gets %d after %v", head, got, time.Since(began))
+			}
+		}
 
 		// This client reads only once it has sent everything.
 		patient := s.stall(fmt.Sprintf("PUT /v1/keys/large HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n%s", len(large), large))
@@ -168,6 +180,29 @@ func TestMemberThatIsCutOff(t *testing.T) {
 		s.Heal()
 		s.WaitReady()
 		s.want(200, "new", "GET /v1/keys/k", "")
+	})
+}
+
+// A new member does not know the cluster's format, which the writes of a credential depend on.
+func TestMemberThatHasNeverHadALeader(t *testing.T) {
+	withSite(t, 1, func(s *site) {
+		network := memnet.New()
+		peers, err := network.Listen("a:1")
+		s.must(err)
+		db, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data", ID: "a", Peers: "a=a:1,b=b:1,c=c:1", Voters: 3, Secret: s.secret,
+			Listener: peers, Dial: network.Dialer("a"), Logger: slog.New(slog.NewTextHandler(s, nil))}, hook.Edges{FS: disk.NewMem()}))
+		s.must(err)
+		defer db.Close()
+		port := bufconn.Listen(socketBytes)
+		go db.ServeHTTPS(port)
+		shop := newCaller(s.T, port, s.credential("shop", "shop/"))
+		for _, method := range []string{"GET", "PUT", "DELETE"} {
+			shop.want(503, "OUTCOME_NOT_DONE", method+" /v1/keys/shop/k", "")
+		}
+		shop.want(403, "", "PUT /v1/keys/bank/k", "")
+		if n := s.logged("audit=refused"); n != 1 {
+			s.Errorf("the audit log has %d refusals", n)
+		}
 	})
 }
 

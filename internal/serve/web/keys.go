@@ -72,6 +72,9 @@ func (c *call) delete(req request) error {
 
 // readBody waits for room before it reads a large body, which stays in the network meanwhile.
 func (c *call) readBody(hold *hold) ([]byte, error) {
+	if c.r.Body == nil { // the request is from http.NewRequest
+		return nil, nil
+	}
 	if c.r.ContentLength > int64(c.ValueBytes) {
 		return nil, c.tooLarge()
 	}
@@ -113,13 +116,15 @@ func (c *call) readUpTo(body *bytes.Buffer, from io.Reader, limit int) error {
 	return nil
 }
 
-// checkWhole returns an error if the caller has sent more than has arrived here.
+// checkWhole returns an error if the caller may have sent more than has arrived here.
 func (c *call) checkWhole(body []byte) error {
 	r := c.r
 	switch {
-	case int64(len(body)) < r.ContentLength, len(body) == 0 && r.ContentLength < 0 && r.PostForm != nil:
-		return invalid("another handler of this server has read the body, for example with FormValue")
-	case !r.ProtoAtLeast(1, 1) && r.Header["Content-Length"] == nil: // net/http ignores such a body
+	case int64(len(body)) < r.ContentLength:
+		return invalid("another handler of this server has read the body, for example with FormValue, or has replaced it without setting ContentLength")
+	case len(body) == 0 && r.ContentLength < 0 && c.link == nil:
+		return invalid("another handler of this server may have read the body; for an empty value, send Content-Length: 0")
+	case r.Proto == "HTTP/1.0" && r.Header["Content-Length"] == nil: // net/http ignores such a body
 		return invalid("with HTTP/1.0, a PUT needs the header Content-Length")
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/replkv/replkv/internal/base/audit"
+	"github.com/replkv/replkv/internal/serve/netlimit"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -97,6 +98,7 @@ func (c *call) awaitChange(keys kv.Range, after kv.Revision) error {
 		select {
 		case c.link.polls <- struct{}{}:
 			defer func() { <-c.link.polls }()
+			defer netlimit.Excuse(c.link.own)()
 		default:
 			return errManyPolls
 		}
@@ -128,11 +130,11 @@ func (c *call) awaitChange(keys kv.Range, after kv.Revision) error {
 
 // shutdownOf returns a context that is done once Shutdown has been called, which waits for all requests.
 func (h *Handler) shutdownOf(srv *http.Server) context.Context {
-	known, ok := h.shutdowns.Load(srv)
+	known, ok := h.Shutdowns.Load(srv)
 	if !ok {
 		ctx, cancel := context.WithCancel(context.Background())
 		srv.RegisterOnShutdown(cancel)
-		known, _ = h.shutdowns.LoadOrStore(srv, ctx)
+		known, _ = h.Shutdowns.LoadOrStore(srv, ctx)
 	}
 	return known.(context.Context)
 }

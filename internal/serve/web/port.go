@@ -46,7 +46,7 @@ type Port struct {
 // Serve closes l. It returns nil once done is closed. budget is the memory that is left for the store.
 func (p *Port) Serve(l net.Listener, budget int64, done <-chan struct{}) error {
 	conns := max(8, min(int(budget/connectionBytes), p.Limits.Limit()*3/4)) // some are left for gRPC
-	shared := &limits{uploads: newRoom(RoomBytes(budget)), answers: newRoom(RoomBytes(budget)), polls: make(wait.Slots, conns*7/8)}
+	shared := &limits{uploads: newRooms(RoomBytes(budget)), answers: newRooms(RoomBytes(budget)), polls: make(wait.Slots, conns*7/8)}
 	links := listener{Listener: l, port: p, own: netlimit.New(l, conns), limits: shared}
 	serving, stop := context.WithCancelCause(context.Background())
 	srv := &http.Server{
@@ -122,7 +122,7 @@ func (e errorLog) Write(line []byte) (int, error) {
 
 // limits are shared by the connections of a Port.
 type limits struct {
-	uploads, answers *room
+	uploads, answers *rooms
 	polls            wait.Slots // fewer than the connections, or else each new one would close that of another list that waits
 }
 
@@ -138,7 +138,8 @@ func (l listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &link{Conn: l.port.Limits.Adopt(l.own.Adopt(raw)), limits: l.limits}
+	own := l.own.Adopt(raw)
+	c := &link{Conn: l.port.Limits.Adopt(own), own: own, limits: l.limits}
 	if c.tcp, _ = raw.(*net.TCPConn); c.tcp != nil {
 		limitUnsent(c.tcp)
 	}
@@ -152,6 +153,7 @@ func (l listener) Accept() (net.Conn, error) {
 type link struct {
 	net.Conn
 	*limits
+	own    net.Conn     // as listener.own knows it
 	tcp    *net.TCPConn // nil for other networks
 	forget func()       // see Port.Track
 }
@@ -181,14 +183,14 @@ func (l *link) forUpload() *hold {
 	if l == nil {
 		return nil
 	}
-	return &hold{room: l.uploads, evict: l.reset}
+	return &hold{rooms: l.uploads, evict: l.reset}
 }
 
 func (l *link) forAnswer() *hold {
 	if l == nil {
 		return nil
 	}
-	return &hold{room: l.answers, evict: l.reset}
+	return &hold{rooms: l.answers, evict: l.reset}
 }
 
 // reset closes the connection, and drops what the kernel has not sent yet.

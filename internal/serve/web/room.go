@@ -17,7 +17,7 @@ import (
 const (
 	// small is the most bytes that need no room. A connection takes more than that in any case.
 	small = 16 << 10
-	// medium is the most bytes that may use the reserve of a room, so that they do not wait for slow, large transfers.
+	// medium is the most bytes that use the room for medium values, where they wait for no slow, large transfer.
 	medium = 256 << 10
 	// A client has stalled if it moves less than progressBytes in stalledAfter. It loses its
 	// connection for that only while others wait for its room.
@@ -29,23 +29,32 @@ const (
 
 var errNoRoom = refuse(kv.ErrOverloaded, "too many large values are being transferred")
 
-// room is the memory for uploads, or for answers.
-type room struct {
-	reserve     int // how far free may fall below 0
-	mostWaiting int
+// rooms are the memory for uploads, or for answers.
+type rooms struct {
+	mu            sync.Mutex // protects both rooms, and the fields of each hold
+	medium, large room
+	mostWaiting   int // in each room
+}
 
-	mu      sync.Mutex // protects the fields below, and those of each hold
+type room struct {
 	free    int
 	waiting list.List // of *waiter, the oldest first
 }
 
-// RoomBytes returns the size of each room, for a store with this budget of memory. The largest value always fits.
+// RoomBytes returns the room for large values, for a store with this budget of memory. The largest value always fits.
 func RoomBytes(budget int64) int { return int(min(max(budget/16, 4<<20), 64<<20)) }
 
-// newRoom limits the waiting requests too, because each keeps its connection. That takes about 100
+// newRooms limits the waiting requests too, because each keeps its connection. That takes about 100
 // KiB, and for an upload as much again in the kernel.
-func newRoom(bytes int) *room {
-	return &room{free: bytes, reserve: bytes / 4, mostWaiting: 24 * bytes >> 20}
+func newRooms(bytes int) *rooms {
+	return &rooms{medium: room{free: bytes / 2}, large: room{free: bytes}, mostWaiting: 24 * bytes >> 20}
+}
+
+func (r *rooms) of(bytes int) *room {
+	if bytes <= medium {
+		return &r.medium
+	}
+	return &r.large
 }
 
 type waiter struct {
@@ -67,6 +76,7 @@ func (r *room) admit(newest bool) {
 			return
 		}
 		r.free -= w.bytes
+		w.hold.room = r
 		w.hold.bytes = w.bytes
 		r.answer(next, nil)
 	}
@@ -82,9 +92,10 @@ func (r *room) answer(e *list.Element, err error) {
 
 // hold is a request's part of a room. A nil *hold has no limit.
 type hold struct {
-	room  *room
+	rooms *rooms
 	evict func() // closes the connection
 
+	room    *room // valid while bytes is not 0
 	bytes   int
 	stalls  *time.Timer // nil unless the hold waits for its client
 	evicted bool
@@ -98,19 +109,26 @@ func (h *hold) resize(n int) bool {
 	if h == nil || n == h.bytes {
 		return true
 	}
-	r := h.room
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	switch more := n - h.bytes; {
-	case more < 0:
-	case more <= r.free && r.waiting.Len() == 0:
-	case more <= r.free+r.reserve && n <= medium:
-	default:
+	h.rooms.mu.Lock()
+	defer h.rooms.mu.Unlock()
+	from, to := h.room, h.rooms.of(n)
+	if n < h.bytes {
+		to = from
+	}
+	more := n
+	if to == from {
+		more -= h.bytes
+	}
+	if more > 0 && (more > to.free || to.waiting.Len() > 0) {
 		return false
 	}
-	r.free -= n - h.bytes
+	to.free -= n
+	if from != nil {
+		from.free += h.bytes
+		from.admit(h.evicted)
+	}
+	h.room = to
 	h.bytes = n
-	r.admit(h.evicted)
 	return true
 }
 
@@ -128,15 +146,15 @@ func (h *hold) await(ctx context.Context, n int) error {
 		return nil
 	}
 	h.release()
-	r := h.room
+	r := h.rooms.of(n)
 	w := &waiter{hold: h, bytes: n, done: make(chan error, 1)}
-	r.mu.Lock()
+	h.rooms.mu.Lock()
 	e := r.waiting.PushBack(w)
-	r.admit(false)
-	if r.waiting.Len() > r.mostWaiting {
+	if r.waiting.Len() > h.rooms.mostWaiting {
 		r.answer(r.waiting.Front(), errNoRoom)
 	}
-	r.mu.Unlock()
+	r.admit(false)
+	h.rooms.mu.Unlock()
 	err := errNoRoom
 	select {
 	case err := <-w.done:
@@ -145,8 +163,8 @@ func (h *hold) await(ctx context.Context, n int) error {
 	case <-ctx.Done():
 		err = context.Cause(ctx)
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	h.rooms.mu.Lock()
+	defer h.rooms.mu.Unlock()
 	r.answer(e, err)
 	r.admit(false) // smaller requests may have waited behind this one
 	return <-w.done
@@ -168,8 +186,8 @@ func (h *hold) fill(ctx context.Context, read func() (need int, _ error)) error 
 
 // expect gives the client stalledAfter to make progress.
 func (h *hold) expect() {
-	h.room.mu.Lock()
-	defer h.room.mu.Unlock()
+	h.rooms.mu.Lock()
+	defer h.rooms.mu.Unlock()
 	if h.stalls == nil {
 		h.stalls = time.AfterFunc(stalledAfter, h.stalled)
 	}
@@ -181,8 +199,8 @@ func (h *hold) rest() {
 	if h == nil || h.bytes == 0 {
 		return
 	}
-	h.room.mu.Lock()
-	defer h.room.mu.Unlock()
+	h.rooms.mu.Lock()
+	defer h.rooms.mu.Unlock()
 	if h.stalls != nil {
 		h.stalls.Stop()
 		h.stalls = nil
@@ -190,8 +208,8 @@ func (h *hold) rest() {
 }
 
 func (h *hold) stalled() {
-	h.room.mu.Lock()
-	defer h.room.mu.Unlock()
+	h.rooms.mu.Lock()
+	defer h.rooms.mu.Unlock()
 	switch {
 	case h.stalls == nil:
 	case h.room.waiting.Len() == 0:

@@ -35,8 +35,9 @@ type Handler struct {
 	KeyBytes   int             // Config.MaxKeyBytes
 	ValueBytes int             // Config.MaxValueBytes
 	Stopping   context.Context // done once the member has begun to stop
-
-	shutdowns sync.Map // for each *http.Server, a context.Context that is done once its Shutdown has begun
+	// Shutdowns has a context.Context for each *http.Server, which is done once its Shutdown has begun.
+	// The handlers of a store share it, because a server keeps each hook for good.
+	Shutdowns *sync.Map
 }
 
 // call is a request that is being served.
@@ -56,7 +57,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c := &call{Handler: h, ctx: ctx, w: w, r: r, link: linkOf(ctx)}
 	switch err := c.serve(); err {
 	case nil:
-	case errNoRoom, errManyPolls:
+	case errNoRoom, errManyPolls, errLargeHead:
 		w.Header().Set("Connection", "close") // which frees its memory for others
 		fail(w, err)
 	default:
@@ -73,7 +74,7 @@ func (c *call) serve() error {
 		return err
 	}
 	if c.link != nil && headBytes(c.r) > c.mostHeadBytes() { // a list that waits would keep them
-		return refuse(kv.ErrTooLarge, "the key and the headers have more than %d bytes", c.mostHeadBytes())
+		return errLargeHead
 	}
 	req, err := parse(c.r.Method, c.r.URL, c.r.Header)
 	if err != nil {
@@ -95,15 +96,21 @@ func (c *call) serve() error {
 	return c.list(req)
 }
 
+var errLargeHead = refuse(kv.ErrTooLarge, "the key or the headers are too long: the limits are MaxKeyBytes, and 16 KiB")
+
 // mostHeadBytes has room for the longest key with every byte escaped, and for as much metadata as gRPC takes.
 func (h *Handler) mostHeadBytes() int { return 3*h.KeyBytes + 16<<10 }
 
 // headBytes returns about how much memory a request takes without its body.
 func headBytes(r *http.Request) int {
+	const entryBytes = 64
 	n := len(r.RequestURI) + len(r.Host)
+	for name := range r.Trailer {
+		n += len(name) + entryBytes
+	}
 	for name, values := range r.Header {
 		for _, value := range values {
-			n += len(name) + len(value) + 64
+			n += len(name) + len(value) + entryBytes
 		}
 	}
 	return n
