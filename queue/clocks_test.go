@@ -74,3 +74,28 @@ func TestRepeatPassesSkippedMidnight(t *testing.T) {
 		t.Errorf("jobs for %s, want %s", got, want)
 	}
 }
+
+// Each start after a downtime begins a streak.
+func TestRepeatWithinLowLimits(t *testing.T) {
+	for _, cfg := range []replkv.Config{{MaxValueBytes: 200}, {MaxTxnOps: 5}, {MaxKeyBytes: 100}} {
+		synctest.Test(t, func(t *testing.T) {
+			cfg.Dir = t.TempDir()
+			db, err := replkv.Open(cfg)
+			must(t, err)
+			defer db.Close()
+			q := jobs{Store: db, Prefix: "q/"}
+			const starts = 3
+			for range starts {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				if err := q.Every(ctx, strings.Repeat("n", 88), 5*time.Second, "tick"); !errors.Is(err, context.DeadlineExceeded) {
+					t.Errorf("Every: %v", err)
+				}
+				cancel()
+				time.Sleep(14 * time.Second)
+			}
+			if counts, err := q.Counts(t.Context()); err != nil || counts.Ready != starts {
+				t.Errorf("after %d starts: %+v, %v", starts, counts, err)
+			}
+		})
+	}
+}

@@ -32,6 +32,7 @@ type repetition struct {
 	name     string
 	schedule Schedule
 	skip     bool
+	bare     bool // the limits of the store leave no room for streaks
 }
 
 // Repeat is like Every, for any Schedule. It computes each period from the one before, which is in
@@ -43,12 +44,13 @@ type repetition struct {
 // old one. If a nightly job has run at 01:00, and you move it to 02:00 at 04:00, it runs again at
 // once. To avoid that, give the new schedule a new name.
 //
-// If clocks differ by more than an hour and a period, each adds jobs for the periods that it shows,
-// unless they have had one. That holds while the clock that is furthest ahead keeps calling Repeat.
-// Within three minutes after it has stopped or been corrected, the others add a job in each period
-// again, even if that has had one too early. Repeat cannot tell this from a lone process whose
-// clock has gone back. So that one repeats the periods that begin more than 90 seconds later, or a
-// period and a half if that is shorter.
+// If a clock is ahead by more than an hour and one or two periods, each clock adds jobs for the
+// periods that it shows, unless they have had one. That holds while the one that is ahead keeps
+// calling Repeat, and the others agree to within half a minute. Once it has stopped or been
+// corrected, and Repeat has run for three minutes, each further period gets a job, even if it has
+// had one too early. Repeat cannot tell this from a lone process whose clock has gone back. So that
+// one repeats the periods that begin more than 90 seconds later, or a period and a half if that is
+// shorter. All this needs room for a value of 1 KiB, or Repeat remembers only the latest period.
 //
 // Repeat returns kv.ErrInvalidArgument when the schedule has no further period.
 func (q Queue[T]) Repeat(ctx context.Context, name string, s Schedule, value T, opts ...RepeatOption) error {
@@ -75,6 +77,9 @@ func (q Queue[T]) Repeat(ctx context.Context, name string, s Schedule, value T, 
 		})
 		pause := min(time.Until(next), maxIdle)
 		switch {
+		case errors.Is(err, kv.ErrTooLarge) && !r.bare:
+			r.bare = true
+			pause = 0
 		case isLasting(err):
 			return err
 		case err != nil:
@@ -113,7 +118,11 @@ func (r repetition) validate() error {
 // returns when the next one begins.
 func (q Queue[T]) advance(tx *kv.Tx, r repetition, now time.Time, value T) (next time.Time, err error) {
 	own := tx.For(q.Store).Sub(q.Prefix)
-	items, err := own.GetMany(everyKeys+r.name, streaksKey(r.name))
+	keys := []string{everyKeys + r.name}
+	if !r.bare {
+		keys = append(keys, streaksKey(r.name))
+	}
+	items, err := own.GetMany(keys...)
 	if err != nil {
 		return next, err
 	}
@@ -128,10 +137,10 @@ func (q Queue[T]) advance(tx *kv.Tx, r repetition, now time.Time, value T) (next
 		return next, nil
 	}
 	raw, err := json.Marshal(after)
-	if err != nil {
-		return next, err
+	if err == nil && !r.bare {
+		err = own.Set(streaksKey(r.name), raw)
 	}
-	if err := own.Set(streaksKey(r.name), raw); err != nil {
+	if err != nil {
 		return next, err
 	}
 	return next, own.Set(everyKeys+r.name, []byte(stamp(after.recorded())))

@@ -49,7 +49,7 @@ type Queue[T any] struct {
 	// worker has a job that never ends, the waiting job never runs.
 	//
 	// If a job returns an error or postpones itself after more than two deaths in a row, only two of
-	// those still count, and Job.Attempt goes back.
+	// those still count, and Job.Attempt goes back. A job gets at most MaxAttempts back in all.
 	MaxAttempts int
 	// Backoff returns the pause after a failed attempt, the first of which is 1. By default, the
 	// pause begins at about a second, and doubles up to about an hour. It must be safe for
