@@ -78,10 +78,14 @@ func (c *call) scan(from cursor, hold *hold) (p page, need int, _ error) {
 			break
 		}
 		size = grown
-		if !hold.cover(size) {
+		switch {
+		case hold.cover(size):
+			p.items = append(p.items, item)
+		case size <= medium:
+			return page{}, medium, nil
+		default:
 			return page{}, max(size, pageBytes), nil
 		}
-		p.items = append(p.items, item)
 	}
 	hold.resize(size)
 	return p, 0, nil

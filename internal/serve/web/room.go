@@ -72,13 +72,17 @@ func (r *room) admit(newest bool) {
 			next = r.waiting.Back()
 		}
 		w := next.Value.(*waiter)
-		if w.bytes > r.free {
+		switch {
+		case w.bytes <= r.free:
+			r.free -= w.bytes
+			w.hold.room = r
+			w.hold.bytes = w.bytes
+			r.answer(next, nil)
+		case newest:
+			newest = false
+		default:
 			return
 		}
-		r.free -= w.bytes
-		w.hold.room = r
-		w.hold.bytes = w.bytes
-		r.answer(next, nil)
 	}
 }
 
@@ -99,6 +103,8 @@ type hold struct {
 	bytes   int
 	stalls  *time.Timer // nil unless the hold waits for its client
 	evicted bool
+
+	deadline time.Time // for all its waits together
 }
 
 // resize changes the hold to n bytes, if that needs no waiting.
@@ -115,11 +121,11 @@ func (h *hold) resize(n int) bool {
 	if n < h.bytes {
 		to = from
 	}
-	more := n
-	if to == from {
-		more -= h.bytes
-	}
-	if more > 0 && (more > to.free || to.waiting.Len() > 0) {
+	if to == from && h.bytes > 0 { // it has had its turn
+		if n-h.bytes > to.free {
+			return false
+		}
+	} else if n > to.free || to.waiting.Len() > 0 {
 		return false
 	}
 	to.free -= n
@@ -146,6 +152,9 @@ func (h *hold) await(ctx context.Context, n int) error {
 		return nil
 	}
 	h.release()
+	if h.deadline.IsZero() {
+		h.deadline = time.Now().Add(patience)
+	}
 	r := h.rooms.of(n)
 	w := &waiter{hold: h, bytes: n, done: make(chan error, 1)}
 	h.rooms.mu.Lock()
@@ -159,7 +168,7 @@ func (h *hold) await(ctx context.Context, n int) error {
 	select {
 	case err := <-w.done:
 		return err
-	case <-time.After(patience):
+	case <-time.After(time.Until(h.deadline)):
 	case <-ctx.Done():
 		err = context.Cause(ctx)
 	}
