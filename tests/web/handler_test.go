@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/replkvtest"
@@ -46,7 +45,7 @@ func withApplication(t *testing.T, test func(*application)) {
 			r.WithContext(r.Context()).FormValue("token")
 			http.StripPrefix("/form", keys).ServeHTTP(w, r)
 		})
-		a := &application{newCaller(t, bufconn.Listen(socketBytes), nil), db, &http.Server{Handler: mux, ReadTimeout: 5 * time.Second, WriteTimeout: 5 * time.Second}}
+		a := &application{newCaller(t, newPort(t), nil), db, &http.Server{Handler: mux, ReadTimeout: 5 * time.Second, WriteTimeout: 5 * time.Second}}
 		go a.srv.Serve(a.port)
 		defer a.srv.Close()
 		test(a)

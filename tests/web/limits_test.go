@@ -13,10 +13,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/grpc/test/bufconn"
-
 	"github.com/replkv/replkv/internal/serve/netlimit"
 	"github.com/replkv/replkv/internal/serve/web"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/replkvtest"
 )
 
@@ -69,7 +68,7 @@ func withSmallPort(t *testing.T, grpcLimit int, test func(c *caller)) {
 		t.Cleanup(awaitLingering)
 		db := replkvtest.Open(t)
 		port := web.Port{Handler: db.ClientHandler().(*web.Handler), Limits: netlimit.New(nil, grpcLimit), Log: slog.Default()}
-		c := newCaller(t, bufconn.Listen(socketBytes), nil)
+		c := newCaller(t, newPort(t), nil)
 		var served sync.WaitGroup
 		served.Go(func() { port.Serve(c.port, budget, db.Done()) })
 		c.want(200, "", "PUT /v1/keys/large", large)
@@ -133,6 +132,7 @@ func (s slowly) Read(b []byte) (int, error) {
 }
 
 func TestSlowClientsKeepTheirRoom(t *testing.T) {
+	sweep.Heavy(t)
 	withSmallPort(t, 1000, func(c *caller) {
 		var slow sync.WaitGroup
 		for range 4 {
@@ -159,6 +159,7 @@ func TestSlowClientsKeepTheirRoom(t *testing.T) {
 
 // Each size is busy in turn, with more slow uploads than its room holds.
 func TestMediumAndLargeValuesDoNotWaitForEachOther(t *testing.T) {
+	sweep.Heavy(t)
 	for busy, other := range map[int]int{250_000: largeBytes, largeBytes: 250_000} {
 		t.Run(fmt.Sprint(busy), func(t *testing.T) {
 			withSmallPort(t, 1000, func(c *caller) {
@@ -182,6 +183,7 @@ func TestMediumAndLargeValuesDoNotWaitForEachOther(t *testing.T) {
 
 // Whatever has ended a request, its room comes back.
 func TestRoomComesBack(t *testing.T) {
+	sweep.Heavy(t)
 	withSmallPort(t, 1000, func(c *caller) {
 		var callers sync.WaitGroup
 		for range 20 {

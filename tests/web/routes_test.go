@@ -10,12 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc/test/bufconn"
-
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
-	"github.com/replkv/replkv/transport/memnet"
 )
 
 const notDone = `"outcome":"OUTCOME_NOT_DONE","reason":`
@@ -96,6 +94,7 @@ func TestSizes(t *testing.T) {
 }
 
 func TestPagesShowOneRevision(t *testing.T) {
+	sweep.Heavy(t)
 	for name, c := range map[string]struct{ keys, size int }{"many": {2500, 1}, "large": {5, 600_000}} {
 		t.Run(name, func(t *testing.T) {
 			withSite(t, 1, func(s *site) {
@@ -135,6 +134,7 @@ func TestPagesShowOneRevision(t *testing.T) {
 }
 
 func TestWait(t *testing.T) {
+	sweep.Heavy(t)
 	withSite(t, 3, func(s *site) {
 		old := s.set("a/k", "old")
 		poll := fmt.Sprint("GET /v1/keys?prefix=a/&wait=", old)
@@ -164,6 +164,7 @@ func TestWait(t *testing.T) {
 }
 
 func TestMemberThatIsCutOff(t *testing.T) {
+	sweep.Heavy(t)
 	withSite(t, 3, func(s *site) {
 		s.Lead(0)
 		began := time.Now()
@@ -186,14 +187,12 @@ func TestMemberThatIsCutOff(t *testing.T) {
 // A new member does not know the cluster's format, which the writes of a credential depend on.
 func TestMemberThatHasNeverHadALeader(t *testing.T) {
 	withSite(t, 1, func(s *site) {
-		network := memnet.New()
-		peers, err := network.Listen("a:1")
-		s.must(err)
-		db, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data", ID: "a", Peers: "a=a:1,b=b:1,c=c:1", Voters: 3, Secret: s.secret,
-			Listener: peers, Dial: network.Dialer("a"), Logger: slog.New(slog.NewTextHandler(s, nil))}, hook.Edges{FS: disk.NewMem()}))
+		peers := newPort(s.T)
+		db, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data", ID: "a", Peers: "a=" + portAddr + ",b=b:1,c=c:1", Voters: 3, Secret: s.secret,
+			Listener: peers, Dial: peers.network.Dialer("member"), Logger: slog.New(slog.NewTextHandler(s, nil))}, hook.Edges{FS: disk.NewMem()}))
 		s.must(err)
 		defer db.Close()
-		port := bufconn.Listen(socketBytes)
+		port := newPort(s.T)
 		go db.ServeHTTPS(port)
 		shop := newCaller(s.T, port, s.credential("shop", "shop/"))
 		for _, method := range []string{"GET", "PUT", "DELETE"} {

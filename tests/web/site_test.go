@@ -18,15 +18,28 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/grpc/test/bufconn"
-
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/replkvtest"
+	"github.com/replkv/replkv/transport/memnet"
 )
 
-// socketBytes is what a connection takes without being read.
-const socketBytes = 16 << 10
+// port is a listener in memory. The deadlines of gRPC's bufconn can fire after net/http has withdrawn them.
+type port struct {
+	net.Listener
+	network *memnet.Network
+}
+
+const portAddr = "member:80"
+
+func newPort(t *testing.T) *port {
+	network := memnet.New()
+	l, err := network.Listen(portAddr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &port{l, network}
+}
 
 // site is a cluster with a secret, whose first member serves HTTPS.
 type site struct {
@@ -54,7 +67,7 @@ func withSite(t *testing.T, members int, test func(*site)) {
 			cfg.Logger = slog.New(slog.NewTextHandler(s, nil))
 		}))
 		s.db = s.DB(0)
-		l := bufconn.Listen(socketBytes)
+		l := newPort(t)
 		go func() {
 			if err := s.db.ServeHTTPS(l); err != nil {
 				t.Error(err)
@@ -113,12 +126,12 @@ func (s *site) set(key, value string) replkv.Revision {
 // caller is a client of HTTP.
 type caller struct {
 	t      *testing.T
-	port   *bufconn.Listener
+	port   *port
 	tls    *tls.Config // nil for plain HTTP
 	client *http.Client
 }
 
-func newCaller(t *testing.T, port *bufconn.Listener, cfg *tls.Config) *caller {
+func newCaller(t *testing.T, port *port, cfg *tls.Config) *caller {
 	c := &caller{t: t, port: port, tls: cfg}
 	c.client = &http.Client{Transport: &http.Transport{DialContext: c.dial, ExpectContinueTimeout: time.Minute}}
 	t.Cleanup(c.client.CloseIdleConnections)
@@ -126,7 +139,7 @@ func newCaller(t *testing.T, port *bufconn.Listener, cfg *tls.Config) *caller {
 }
 
 func (c *caller) dial(ctx context.Context, _, _ string) (net.Conn, error) {
-	raw, err := c.port.DialContext(ctx)
+	raw, err := c.port.network.Dialer("client")(ctx, portAddr)
 	if err != nil || c.tls == nil {
 		return raw, err
 	}

@@ -53,6 +53,7 @@ func TestRoomIsNeitherLostNorLeftUnused(t *testing.T) {
 			for i := 0; i < 500 && !t.Failed(); i++ {
 				time.Sleep(200 * time.Millisecond)
 				synctest.Wait()
+				all.mu.Lock()
 				for r, total := range map[*room]int{&all.medium: bytes / 2, &all.large: bytes} {
 					for _, h := range holds {
 						if h.room == r {
@@ -63,6 +64,7 @@ func TestRoomIsNeitherLostNorLeftUnused(t *testing.T) {
 						t.Errorf("seed %d: %d bytes count as free, %d are, and %d requests wait", seed, r.free, total, r.waiting.Len())
 					}
 				}
+				all.mu.Unlock()
 			}
 		})
 	}
