@@ -73,7 +73,7 @@ func TestWaitOnTheApplicationsServer(t *testing.T) {
 		a.want(200, `"items":[]`, poll, "") // after the server's timeouts
 		waiting := a.later(poll)
 		began := time.Now()
-		if err := a.srv.Shutdown(t.Context()); err != nil || time.Since(began) > time.Second || (<-waiting).status != 503 {
+		if err := a.srv.Shutdown(a.t.Context()); err != nil || time.Since(began) > time.Second || (<-waiting).status != 503 {
 			t.Errorf("Shutdown has returned %v after %v", err, time.Since(began))
 		}
 	})
