@@ -106,24 +106,23 @@ func (s *Store) HashSlice(rev kv.Revision, from string) (out Slice, err error) {
 	return out, err
 }
 
+// sliceBuffers hold the values of a slice, which are read in the order of the files, and hashed in
+// that of their keys.
+var sliceBuffers = sync.Pool{New: func() any { return new([sliceBytes]byte) }}
+
 func hashSlice(src index.Source, rev kv.Revision, from string) (out Slice, err error) {
-	items, more, err := scanPage(src, kv.From(from), Page{Revision: rev, Limit: sliceItems, KeysOnly: true}, false)
+	buffer := sliceBuffers.Get().(*[sliceBytes]byte)
+	defer sliceBuffers.Put(buffer)
+	g := pager{Page: Page{Revision: rev, Limit: sliceItems, MaxBytes: sliceBytes}, src: src, changes: src.Changes(), batch: sliceItems, verifies: true}
+	g.changes.Buffer = buffer[:0]
+	items, more, err := g.scan(kv.From(from))
 	if err != nil {
 		return out, err
 	}
-	changes := src.Changes()
-	defer func() { err = errors.Join(err, row.AsCorrupt(changes.Close())) }()
 	h := sha256.New()
 	var b []byte
 	for _, item := range items {
-		if out.Bytes >= sliceBytes {
-			more = true
-			break
-		}
 		key, mod := []byte(item.Key), uint64(item.ModRevision)
-		if item.Value, err = changes.Value(mod, key); err != nil {
-			return Slice{}, err
-		}
 		b = appendItem(b[:0], &item)
 		if cached := src.Value(key, mod); cached != nil && !bytes.Equal(cached, item.Value) {
 			b = append(b, cached...)

@@ -19,7 +19,7 @@ import (
 // overlap if the disk is slow.
 
 const (
-	// mostMissing is how many values a scan reads together.
+	// mostMissing is how many values a caller's scan reads together.
 	mostMissing = 64
 	// firstItems is the most items that a page has room for at first. A short range may have a high
 	// limit.
@@ -37,6 +37,10 @@ type pager struct {
 	src     index.Source
 	fill    *index.Filler
 	changes row.ChangeReader
+	batch   int // how many values it reads together
+	// verifies is true for a comparison. It takes no value from the cache, and its reads do not
+	// overlap, so that it leaves the processors and the disk to callers.
+	verifies bool
 
 	items       []kv.Item
 	copies      row.Copier
@@ -55,11 +59,17 @@ type missingValue struct {
 
 // scanPage reads a page of r from the index rows. If fill is true, it offers the page to the cache.
 func scanPage(src index.Source, r kv.Range, p Page, fill bool) (items []kv.Item, more bool, err error) {
-	g := pager{Page: p, src: src, changes: src.Changes()}
+	g := pager{Page: p, src: src, changes: src.Changes(), batch: mostMissing}
 	if fill {
 		g.fill = src.Filler()
 	}
-	defer func() { err = errors.Join(err, g.changes.Close()) }()
+	return g.scan(r)
+}
+
+// scan reads the page of r. It may be called once.
+func (g *pager) scan(r kv.Range) (items []kv.Item, more bool, err error) {
+	src, p := g.src, g.Page
+	defer func() { err = errors.Join(err, row.AsCorrupt(g.changes.Close())) }()
 	span := row.SpanOf(r.Bounds())
 	for key, newest := range src.Versions(index.Course{Span: span, Reverse: p.Reverse, After: uint64(p.Revision)}, &err) {
 		v, value, err := row.VersionAt(g.changes.From, key, *newest, uint64(p.Revision))
@@ -108,7 +118,7 @@ func (g *pager) add(key []byte, v *row.Version, value []byte) {
 		g.pending.Add(int64(len(value)))
 	default:
 		if g.missing == nil {
-			g.missing = make([]missingValue, 0, min(cap(g.items), mostMissing))
+			g.missing = make([]missingValue, 0, min(cap(g.items), g.batch))
 		}
 		g.missing = append(g.missing, missingValue{item: len(g.items), mod: v.Mod})
 	}
@@ -137,13 +147,13 @@ func (g *pager) overflows() bool { return g.MaxBytes > 0 && g.size+int(g.pending
 // due reports whether the missing values should be read. It assumes that they are as large as the
 // earlier ones, so that few are read that do not fit into the page.
 func (g *pager) due() bool {
-	return len(g.missing) == 0 || len(g.missing) == mostMissing || g.overflows() ||
+	return len(g.missing) == 0 || len(g.missing) == g.batch || g.overflows() ||
 		g.sized == 0 || (g.MaxBytes > 0 && g.size+(len(g.items)-g.sized)*(g.size/g.sized) >= g.MaxBytes)
 }
 
 // complete reads the missing values, and counts the items that fit into the page.
 func (g *pager) complete() (err error) {
-	if len(g.missing) > 0 {
+	if len(g.missing) > 0 && !g.verifies {
 		g.takeCached()
 	}
 	if len(g.missing) > 0 {
@@ -182,7 +192,7 @@ func (g *pager) readMissing() (err error) {
 	}
 	slices.SortStableFunc(all, func(a, b missingValue) int { return cmp.Compare(a.place, b.place) })
 	began, readers := time.Now(), 1
-	if g.slow && len(all) > 1 {
+	if g.slow && len(all) > 1 && !g.verifies {
 		parts := slices.Collect(slices.Chunk(all, (len(all)+scanReaders-1)/scanReaders))
 		readers, err = len(parts), errors.Join(wait.All(parts, func(part []missingValue) error {
 			changes := g.src.Changes()
