@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/replkv/replkv/internal/base/wait"
@@ -15,6 +16,8 @@ import (
 type Rate struct {
 	PerSecond int64   // no limit if zero or negative
 	Demand    *Demand // if set, there is no limit while the member is idle
+
+	transfers atomic.Int32 // how many members are being sent the state
 
 	mu   sync.Mutex // protects free
 	free time.Time  // when all bytes reserved so far will have been sent
@@ -96,4 +99,33 @@ func (p *pacedReader) Read(b []byte) (int, error) {
 		return 0, err
 	}
 	return n, nil
+}
+
+// BeginTransfer notes that a member is being sent the state, until end is called.
+func (r *Rate) BeginTransfer() (end func()) {
+	r.transfers.Add(1)
+	return func() { r.transfers.Add(-1) }
+}
+
+// yieldingShare is the part of the rate that is left to a reader that yields. If it got nothing, its
+// upload would time out, and a member whose transfers never succeed would stop it for good.
+const yieldingShare = 16
+
+// Yielding returns a reader that leaves most of the rate to transfers whenever mayWait returns true.
+// It must still be passed to Reader.
+func (r *Rate) Yielding(ctx context.Context, from io.Reader, mayWait func() bool) io.Reader {
+	share := &Rate{PerSecond: r.PerSecond / yieldingShare, Demand: r.Demand}
+	return &yieldingReader{from: from, slowly: share.Reader(ctx, from), yields: func() bool { return r.transfers.Load() > 0 && mayWait() }}
+}
+
+type yieldingReader struct {
+	from, slowly io.Reader
+	yields       func() bool
+}
+
+func (y *yieldingReader) Read(b []byte) (int, error) {
+	if y.yields() {
+		return y.slowly.Read(b)
+	}
+	return y.from.Read(b)
 }

@@ -180,6 +180,7 @@ func (k *Keeper) SendState(ctx context.Context, to string, index uint64, w io.Wr
 	}
 	c.Resume(received)
 	k.cfg.Logger.Info("sending the state to repair a member", "to", to, "index", c.State.Index)
+	defer k.cfg.SendRate.BeginTransfer()()
 	stream := c.Reader(k.cfg.Dir.Identity.Cluster())
 	_, err = io.CopyBuffer(w, k.cfg.SendRate.Reader(ctx, stream), make([]byte, 256<<10))
 	return errors.Join(err, stream.Close(), c.Close())

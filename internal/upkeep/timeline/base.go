@@ -101,7 +101,7 @@ func (w *writer) awaitChunks(ctx context.Context, o *catalog.Object) error {
 // The backup verifies each of the state's files before it writes it.
 func (u *Uploader) uploadBase(ctx context.Context, own *catalog.OwnerRecord, ready func(context.Context, *catalog.Object) error) (o *catalog.Object, err error) {
 	var sum []byte
-	err = u.cfg.Backup(ctx, func(info store.StreamInfo, write func(io.Writer) error) (err error) {
+	err = u.cfg.Backup(ctx, u.hasUsableBase, func(info store.StreamInfo, write func(io.Writer) error) (err error) {
 		var entry raft.Log
 		if err := u.cfg.Log.GetLog(info.State.Index, &entry); err != nil {
 			return fmt.Errorf("read the newest entry of the base: %w", err)

@@ -82,6 +82,13 @@ func (u *Uploader) hasUnpublishedSuspicion() bool {
 	return u.saved.SuspectUpTo > u.publishedSuspectUpTo
 }
 
+// hasUsableBase reports whether a restore would work without a new base backup.
+func (u *Uploader) hasUsableBase() bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.unreliable == nil && u.saved.SuspectUpTo == 0
+}
+
 // needsRecheck reports whether the archive has a known problem, so that the member should check it
 // again soon.
 func (u *Uploader) needsRecheck() bool {

@@ -57,8 +57,9 @@ type Config struct {
 	// returns nil until the cluster has recorded this member's ID, and those of a majority of the
 	// voters.
 	DirectoryIDs func() [][16]byte
-	// Backup calls fn with a backup of this member's state.
-	Backup func(ctx context.Context, fn func(store.StreamInfo, func(io.Writer) error) error) error
+	// Backup calls fn with a backup of this member's state. While mayWait returns true, members
+	// that need the state go first.
+	Backup func(ctx context.Context, mayWait func() bool, fn func(store.StreamInfo, func(io.Writer) error) error) error
 	// Generation returns a number that changes whenever the member's state is replaced, for example
 	// by a snapshot.
 	Generation func() uint64
