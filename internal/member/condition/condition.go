@@ -82,6 +82,9 @@ type Condition struct {
 	Recorded Dispute
 	// Fetching is true while the member fetches a state, or asks whether another one does.
 	Fetching bool
+	// Comparing is true while the member compares the data of all members, or asks whether another
+	// one does.
+	Comparing bool
 	// Stopping is true once the member has begun to shut down. AvoidsLeading is its setting of that
 	// name.
 	Stopping, AvoidsLeading bool

@@ -15,6 +15,7 @@ func (c *Condition) Encode(resp *peerpb.CompareResponse) {
 	resp.Sources = c.Sources
 	resp.Dispute = Text(c.Dispute)
 	resp.Repairing = c.Fetching
+	resp.Comparing = c.Comparing
 	resp.Unfit, resp.Problem = !c.Grade.MaySend(), resp.Dispute
 	if c.Grade != DiskFull {
 		resp.Problem = cmp.Or(resp.Why, resp.Dispute)
@@ -41,7 +42,7 @@ func DecodeDispute(m *peerpb.Dispute) Dispute {
 // Decode returns the condition in a response.
 func Decode(resp *peerpb.CompareResponse) Condition {
 	c := Condition{Grade: Grade(min(resp.GetGrade(), 255)), Why: reason(resp.GetWhy()), Sources: resp.GetSources(), Dispute: reason(resp.GetDispute()),
-		Recorded: DecodeDispute(resp.GetRecorded()),
+		Recorded: DecodeDispute(resp.GetRecorded()), Comparing: resp.GetComparing(),
 		Fetching: resp.GetRepairing(), Stopping: resp.GetStopping(), AvoidsLeading: resp.GetAvoidsLeading(), Zone: Text(reason(resp.GetZone()))}
 	switch {
 	case c.Grade != 0:

@@ -86,6 +86,9 @@ func (c *comparer) agreed(ctx context.Context, generation uint64, why purpose, a
 		c.endTrial(generation)
 	}
 	open := openDispute(c.cfg.Dir.Dispute())
+	if a.unknown == "" && open == nil {
+		c.announcePassed(ctx, a)
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.dataUnknown = a.unknown

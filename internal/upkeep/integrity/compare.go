@@ -40,6 +40,7 @@ type comparer struct {
 	found chan<- struct{} // signaled when this member has been outvoted
 	hurry chan struct{}   // ends the pause between two rounds; capacity 1
 	busy  wait.Lock       // held while all data is being compared
+	turn  turn
 
 	mu          sync.Mutex       // guards the fields below
 	status      ComparisonStatus // without Unknown and Difference
@@ -275,6 +276,8 @@ func sameSubject(req *peerpb.CompareRequest) *peerpb.CompareRequest {
 func (c *comparer) serve(ctx context.Context, req *peerpb.CompareRequest) *peerpb.CompareResponse {
 	_ = c.learn(condition.DecodeDispute(req.GetRecorded())) // the failure is in the status
 	switch {
+	case req.GetPassed() != nil:
+		c.hearPassed(req.GetPassed())
 	case req.GetJudge():
 		generation := c.cfg.FSM.Generation()
 		if r := c.ask(ctx, sameSubject(req), nil); r.outvoted() {

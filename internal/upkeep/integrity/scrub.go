@@ -62,6 +62,7 @@ type scrubber struct {
 	found    chan<- struct{}             // signaled when a scrub has found damage or a difference
 	status   atomic.Pointer[ScrubStatus] // without Damage; only run replaces it
 	requests chan chan error
+	callers  atomic.Int32 // how many are waiting to send a request
 }
 
 func newScrubber(cfg *Config, rate *feed.Rate, compares *comparer, found chan<- struct{}) *scrubber {
@@ -78,14 +79,23 @@ func (s *scrubber) report() ScrubStatus {
 
 func (s *scrubber) now(ctx context.Context) error {
 	result := make(chan error, 1)
-	select {
-	case s.requests <- result:
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	if err := s.request(ctx, result); err != nil {
+		return err
 	}
 	select {
 	case err := <-result:
 		return err
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (s *scrubber) request(ctx context.Context, result chan error) error {
+	s.callers.Add(1)
+	defer s.callers.Add(-1)
+	select {
+	case s.requests <- result:
+		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
@@ -99,27 +109,34 @@ func (s *scrubber) run(ctx context.Context) {
 			due = time.After(delay)
 		}
 		result := make(chan error, 1)
+		compare := s.compareNow
 		select {
 		case <-ctx.Done():
 			return
 		case <-due:
+			compare = s.compareOrAccept
 		case result = <-s.requests:
 		}
-		err := s.scrub(ctx)
+		err := s.scrub(ctx, compare)
 		result <- err
 		if ctx.Err() != nil {
 			return
 		}
 		delay = nextScrub(s.cfg.ScrubInterval, err)
-		if finished(err) {
+		if finished(err) || errors.Is(err, errGaveWay) {
 			err = nil
 		}
 		s.cfg.Failing.Report("could not finish a scrub", err)
 	}
 }
 
-// scrub verifies the files and compares the members once.
-func (s *scrubber) scrub(ctx context.Context) error {
+func (s *scrubber) compareNow(ctx context.Context) error {
+	_, err := s.compares.data(ctx, toVerify)
+	return err
+}
+
+// scrub verifies the files, and then calls compare.
+func (s *scrubber) scrub(ctx context.Context, compare func(context.Context) error) error {
 	dir := s.cfg.Dir
 	status := *s.status.Load()
 	began := time.Now()
@@ -136,7 +153,10 @@ func (s *scrubber) scrub(ctx context.Context) error {
 		return cmp.Or(s.rate.Wait(ctx, int(min(read, 1<<30))), context.Cause(ctx))
 	})
 	if err == nil {
-		_, err = s.compares.data(ctx, toVerify)
+		err = compare(ctx)
+	}
+	if finished(err) {
+		s.compares.turn.passed.Store(false)
 	}
 	status.Running = false
 	var unrecorded error
