@@ -93,15 +93,20 @@ func TestMembers(t *testing.T) {
 }
 
 // TestLimitsAreDocumented compares this package's copies of the limits, which the public API does
-// not export, with docs/limits.md.
+// not export, with the manual.
 func TestLimitsAreDocumented(t *testing.T) {
-	doc, err := os.ReadFile("../docs/limits.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, row := range []string{"Below format 5, the limit is " + count(int64(maxLeases)) + ",", "| watches on a member | " + count(int64(maxWatches)) + " |", "| members | " + count(int64(maxMembers)) + " |"} {
-		if !strings.Contains(string(doc), row) {
-			t.Errorf("docs/limits.md has no %q", row)
+	for page, rows := range map[string][]string{
+		"docs/limits.md":                 {"| watches on a member | " + count(int64(maxWatches)) + " |", "| members | " + count(int64(maxMembers)) + " |"},
+		"docs/internals/old-releases.md": {"Below format 5, the limit is " + count(int64(maxLeases)) + ","},
+	} {
+		doc, err := os.ReadFile("../" + page)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, row := range rows {
+			if !strings.Contains(string(doc), row) {
+				t.Errorf("%s has no %q", page, row)
+			}
 		}
 	}
 }

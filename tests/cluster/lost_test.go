@@ -44,7 +44,7 @@ func (c *Cluster) lose(i int, keys ...string) {
 	c.WaitReady()
 }
 
-// lostKeys follows the recipe in docs/damage.md.
+// lostKeys follows the recipe in docs/internals/old-releases.md.
 func lostKeys(t *testing.T, db *replkv.DB) (lost []string) {
 	t.Helper()
 	for item, err := range db.Scan(t.Context(), replkv.All(), replkv.KeysOnly()) {
