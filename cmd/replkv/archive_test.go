@@ -37,7 +37,7 @@ func (s *script) wantUnusual() {
 	}
 }
 
-// TestArchive follows the three tasks of docs/backup.md.
+// TestArchive follows the tasks of docs/backup.md and docs/restore.md.
 func TestArchive(t *testing.T) {
 	t.Parallel()
 	s := &script{t: t, dir: t.TempDir()}

@@ -15,7 +15,7 @@ import (
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 
-// TestTasks carries out the tasks described in docs/manual-membership.md and docs/backup.md, using only
+// TestTasks carries out the tasks described in docs/manual-membership.md and docs/restore.md, using only
 // the command, while another client is writing.
 func TestTasks(t *testing.T) {
 	sweep.Heavy(t)

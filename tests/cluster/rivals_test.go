@@ -251,7 +251,7 @@ func TestLostClaimsDoNotFork(t *testing.T) {
 	})
 }
 
-// TestRequestsPerHour checks the table in docs/backup.md.
+// TestRequestsPerHour checks the requests behind the costs in docs/backup.md.
 func TestRequestsPerHour(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()
