@@ -28,7 +28,7 @@ const (
 	patience = time.Minute // only a failing run reaches it
 )
 
-// These configurations follow docs/server.md. They take the directory, the proxy's address and the
+// These configurations follow docs/client.md. They take the directory, the proxy's address and the
 // members'.
 const (
 	nginxConfig = `daemon off; master_process off; pid %[1]s/pid; error_log stderr crit;
