@@ -8,7 +8,7 @@
 # If the first deploy had a wrong image, correct it, and then delete the pods that have the wrong one. They are in the
 # name and never answer, so no cluster is founded, and the update waits forever.
 #
-# docs/recipes.md says how to scale. To run one replica alone, leave out the settings for voters and joining.
+# docs/kubernetes.md says how to scale. To run one replica alone, leave out the settings for voters and joining.
 apiVersion: v1
 kind: Service
 metadata:
