@@ -38,7 +38,7 @@ func (s *site) advised(err error, pattern string) string {
 	return m[len(m)-1]
 }
 
-// TestDirectories tries each cell of the table in docs/directories.md, and follows the advice of
+// TestDirectories tries each cell of the table in docs/local.md, and follows the advice of
 // each refusal.
 func TestDirectories(t *testing.T) {
 	sweep.Heavy(t)
