@@ -44,6 +44,9 @@ type repetition struct {
 // old one. If a nightly job has run at 01:00, and you move it to 02:00 at 04:00, it runs again at
 // once. To avoid that, give the new schedule a new name.
 //
+// If a clock was only a little ahead, its jobs count, and the schedule waits until their periods
+// have passed. That takes at most an hour and two periods.
+//
 // If a clock is ahead by more than an hour and one or two periods, each clock adds jobs for the
 // periods that it shows, unless they have had one. That holds while the one that is ahead keeps
 // calling Repeat, and the others agree to within half a minute. Once it has stopped or been

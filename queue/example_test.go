@@ -138,6 +138,31 @@ func ExampleDaily() {
 	// 2026-03-29 03:00:00 +0200 CEST
 }
 
+// Repeat adds a job every night, and Work runs it. Every process can run both.
+func Example_nightly() {
+	withStore(func(ctx context.Context, stop func(), db *replkv.DB) {
+		writeReport := func(context.Context, string) error { return nil }
+
+		reports := queue.Queue[string]{Store: db, Prefix: "reports/"}
+		berlin, err := time.LoadLocation("Europe/Berlin")
+		check(err)
+		ended := make(chan error, 2) // both calls run until ctx is done
+		go func() { ended <- reports.Repeat(ctx, "nightly-0230", queue.Daily(2, 30, berlin), "sales") }()
+		go func() {
+			ended <- reports.Work(ctx, 1, func(ctx context.Context, job *queue.Job[string]) error {
+				return writeReport(ctx, job.Value)
+			})
+		}()
+
+		stop()
+		fmt.Println(<-ended)
+		fmt.Println(<-ended)
+	})
+	// Output:
+	// context canceled
+	// context canceled
+}
+
 func ExampleQueue_Every() {
 	withStore(func(ctx context.Context, stop func(), db *replkv.DB) {
 		reports := queue.Queue[string]{Store: db, Prefix: "reports/", Drain: 20 * time.Second}

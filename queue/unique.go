@@ -21,6 +21,12 @@ import (
 // twice at once, such as a stalled worker. A job that waits for another one counts as delayed. After
 // a failed attempt or a Retry, several jobs with a key can wait, and they run in any order.
 //
+// Each job that waits for another one costs about one write a minute. So if a key has many dead
+// letters, Retry one and Discard the rest. If a worker dies after Finish, the next job with that key
+// can begin a minute late, and a small key stays below the queue's "unique/" until workers run more
+// unique jobs. Transactions that call EnqueueIn with one busy key conflict and run again, which can
+// take seconds with dozens of callers.
+//
 // Workers of v0.8.0 and earlier may run two such jobs at once. A job that such a release has put
 // back, retried or rescheduled does not count as waiting until its next attempt.
 //

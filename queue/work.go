@@ -17,7 +17,8 @@ import (
 //
 // If do returns nil, the job is finished. If it returns an error or panics, the attempt has failed,
 // and Work goes on. A value that cannot be decoded fails in the same way. Unless Queue.OnFailure is
-// set, Work logs panics and dead letters.
+// set, Work logs panics and dead letters, up to three of each a minute. The log has the queue, the
+// job's ID, the attempt and a panic's stack. It has the error's text only for a runtime.Error.
 //
 // Work returns when ctx is done, or after an error that does not pass, such as kv.ErrClosed or
 // refused credentials. The error is never nil. A remote worker must be allowed to read and write
