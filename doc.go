@@ -18,7 +18,7 @@
 //		Secret: os.Getenv("REPLKV_SECRET"),
 //	})
 //
-// [DB.Ready] waits for the other members. Call [DB.Shutdown] before the program exits, and allow it 25 s. Exit if
+// [DB.Ready] waits for the other members. Call [DB.Shutdown] before the program exits. Exit if
 // [DB.Done] is closed. [Config] describes all settings.
 //
 // # Read and write

@@ -398,6 +398,20 @@ func signedIn(next http.Handler) http.Handler {
 	})
 }
 
+// A store with a secret can serve keys to curl, on a port of its own.
+func ExampleDB_ServeHTTPS() {
+	db, err := replkv.Open(replkv.Config{Dir: "data", Peers: "a=10.0.0.1:7000,b=10.0.0.2:7000,c=10.0.0.3:7000",
+		Voters: 3, Secret: os.Getenv("REPLKV_SECRET")})
+	check(err)
+	defer db.Close()
+
+	l, err := net.Listen("tcp", ":8443")
+	check(err)
+	go func() { check(db.ServeHTTPS(l)) }()
+
+	<-db.Done()
+}
+
 // Without Authorize, every caller may read and write all keys. Here, each user gets only their own.
 func ExampleDB_ClientHandler() {
 	dir, remove := tempDir()

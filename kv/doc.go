@@ -81,6 +81,7 @@
 //   - A wrapper that limits the rate of calls must allow for a Get for each record of a Find.
 //   - A transaction cannot tell where a wrapper keeps its keys. So [Table.In] uses the table's
 //     Prefix in the transaction's own store, which may be the wrong place. [Sub] is not affected.
+//     A table whose Store is nil also uses its Prefix in the transaction's store.
 //
 // # Other names
 //

@@ -8,6 +8,9 @@ import (
 	"github.com/replkv/replkv/internal/upkeep/inventory"
 )
 
+// The search for queues and indexes begins with the top folders. In a large store, the page shows
+// what was found in time, and says that the list may be incomplete.
+
 // rowsAfterTimeout limits each table when the search has used up its time, because little time is
 // left to render the page.
 const rowsAfterTimeout = 1000

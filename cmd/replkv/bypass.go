@@ -14,6 +14,8 @@ const indexCheckTimeout = 900 * time.Millisecond
 
 // warnOfIndexes names the tables whose indexes a write to keys or prefixes has bypassed. It asks
 // nothing if only the member knows the caller's rights, because the member might log a refusal.
+// That is the case with certificates of the operator's own authority. It finds only tables with the
+// default IndexPrefix, and only if the caller may read that.
 func (a *app) warnOfIndexes(ctx context.Context, db *cluster, written ...kv.Range) {
 	if db.ca != "" && db.credential == nil {
 		return

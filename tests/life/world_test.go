@@ -154,7 +154,7 @@ func (w *world) load(from, to int, key func(int) string, n int) {
 	}
 }
 
-// liveBytes returns the size of the live data by the formula of docs/sizing.md.
+// liveBytes returns the size of the live data by the rule in docs/sizing.md.
 func (w *world) liveBytes() (n int64) {
 	for item, err := range w.db.Scan(w.ctx, replkv.All()) {
 		check(w.t, err)
