@@ -97,7 +97,7 @@ func TestMembers(t *testing.T) {
 func TestLimitsAreDocumented(t *testing.T) {
 	for page, rows := range map[string][]string{
 		"docs/limits.md":                 {"| watches on a member | " + count(int64(maxWatches)) + " |", "| members | " + count(int64(maxMembers)) + " |"},
-		"docs/internals/old-releases.md": {"Below format 5, the limit is " + count(int64(maxLeases)) + ","},
+		"docs/internals/old-releases.md": {"[the limit on leases](../limits.md#leases), which is then " + count(int64(maxLeases)) + "."},
 	} {
 		doc, err := os.ReadFile("../" + page)
 		if err != nil {
