@@ -49,6 +49,10 @@ type Config struct {
 	// if the archive can be listed and no cluster has used it. The Cipher must be able to decrypt.
 	// A single member's Close or Shutdown uploads its last writes, if the bucket accepts them in
 	// time. Stop the members of a larger cluster with Shutdown.
+	//
+	// With an empty archive, a single member's Open waits up to 5 s for the first upload, and succeeds
+	// even if that fails. If the process ends before that upload is complete, the next Open refuses
+	// the archive. Its error names the command that allows an empty store.
 	RestoreEmpty bool
 	// Timeline makes RestoreEmpty take this timeline or its newest continuation, and ignore all
 	// other branches. With replkv.Config.WallClockTTL, the downtime before such a restore does not

@@ -54,6 +54,9 @@ import (
 // Workers that compete choose at random among the oldest few hundred jobs. Idle workers take turns,
 // so if nearly all workers are busy, a job can wait up to a second longer. If the quota leaves no
 // space for a long error text, only its first 32 bytes are kept.
+//
+// While the store is full or has too many leases, a running job may be listed as delayed. It then
+// runs again after 10 minutes unless it has finished.
 func (q Queue[T]) Work(ctx context.Context, n int, do func(ctx context.Context, job *Job[T]) error) error {
 	if err := q.validate(); err != nil {
 		return err

@@ -12,8 +12,8 @@ const newest = "v0.9.0"
 
 const library = "github.com/replkv/replkv"
 
-// Version returns the version that Go has recorded. A build from a clone has none, so it gets that
-// of its source, followed by the commit if that is known.
+// Version returns the version that Go has recorded. A build from a clone has none, so it gets the
+// newest version in CHANGELOG.md, followed by the commit if that is known.
 func Version() string {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
