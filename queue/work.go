@@ -17,7 +17,8 @@ import (
 //
 // If do returns nil, the job is finished. If it returns an error or panics, the attempt has failed,
 // and Work goes on. A value that cannot be decoded fails in the same way. Unless Queue.OnFailure is
-// set, Work logs panics and dead letters.
+// set, Work logs panics and dead letters, up to three of each a minute. The log has the queue, the
+// job's ID, the attempt and a panic's stack. It has the error's text only for a runtime.Error.
 //
 // Work returns when ctx is done, or after an error that does not pass, such as kv.ErrClosed or
 // refused credentials. The error is never nil. A remote worker must be allowed to read and write
@@ -53,6 +54,9 @@ import (
 // Workers that compete choose at random among the oldest few hundred jobs. Idle workers take turns,
 // so if nearly all workers are busy, a job can wait up to a second longer. If the quota leaves no
 // space for a long error text, only its first 32 bytes are kept.
+//
+// While the store is full or has too many leases, a running job may be listed as delayed. It then
+// runs again after 10 minutes unless it has finished.
 func (q Queue[T]) Work(ctx context.Context, n int, do func(ctx context.Context, job *Job[T]) error) error {
 	if err := q.validate(); err != nil {
 		return err
