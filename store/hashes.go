@@ -100,7 +100,10 @@ func (s *Store) HashSlice(rev kv.Revision, from string) (out Slice, err error) {
 	}
 	defer func() { err = errors.Join(err, v.Close()) }()
 	err = v.read(func(src index.Source) (err error) {
-		out, err = hashSlice(src, v.rev, from)
+		out, err = hashSlice(src, v.rev, from, sliceItems)
+		if errors.Is(err, kv.ErrCorrupt) { // the damage may be in what it has read beyond the slice
+			out, err = hashSlice(src, v.rev, from, 1)
+		}
 		return err
 	})
 	return out, err
@@ -110,11 +113,14 @@ func (s *Store) HashSlice(rev kv.Revision, from string) (out Slice, err error) {
 // that of their keys.
 var sliceBuffers = sync.Pool{New: func() any { return new([sliceBytes]byte) }}
 
-func hashSlice(src index.Source, rev kv.Revision, from string) (out Slice, err error) {
-	buffer := sliceBuffers.Get().(*[sliceBytes]byte)
-	defer sliceBuffers.Put(buffer)
-	g := pager{Page: Page{Revision: rev, Limit: sliceItems, MaxBytes: sliceBytes}, src: src, changes: src.Changes(), batch: sliceItems, verifies: true}
-	g.changes.Buffer = buffer[:0]
+// hashSlice reads up to batch values together.
+func hashSlice(src index.Source, rev kv.Revision, from string, batch int) (out Slice, err error) {
+	g := pager{Page: Page{Revision: rev, Limit: sliceItems, MaxBytes: sliceBytes}, src: src, changes: src.Changes(), batch: batch, verifies: true}
+	if batch > 1 {
+		buffer := sliceBuffers.Get().(*[sliceBytes]byte)
+		defer sliceBuffers.Put(buffer)
+		g.changes.Buffer = buffer[:0]
+	}
 	items, more, err := g.scan(kv.From(from))
 	if err != nil {
 		return out, err

@@ -1,8 +1,11 @@
 package store
 
 import (
+	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -100,4 +103,46 @@ func TestSliceReadsEachFileInOneStretch(t *testing.T) {
 			t.Errorf("it has read %d files in %d stretches", len(files), len(stretches))
 		}
 	})
+}
+
+// TestDamageFailsOnlyItsSlice begins with a small value, so that the first slice reads ahead into
+// the second.
+func TestDamageFailsOnlyItsSlice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := disk.NewMem()
+		l := coldStore(t, Options{FS: fs}, 300, func(key int) int { return min(8000, 10+8000*key) })
+		want, err := l.s.HashSlice(0, "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		later, _ := mustScan(t, l.s, kv.From(want.Next), Page{Limit: 100})
+		oldest := slices.MinFunc(later, func(a, b kv.Item) int { return cmp.Compare(a.ModRevision, b.ModRevision) })
+		l.restart()
+		synctest.Wait()
+		damageValue(t, fs, l.s, oldest.Value)
+		if got, err := l.s.HashSlice(0, ""); got != want || err != nil {
+			t.Errorf("the intact slice: got %+v and %v, want %+v", got, err, want)
+		}
+		if _, err := l.s.HashSlice(0, want.Next); !errors.Is(err, kv.ErrCorrupt) {
+			t.Errorf("the damaged slice: %v", err)
+		}
+	})
+}
+
+// damageValue changes a bit of a value that does not compress, in the file that holds it.
+func damageValue(t *testing.T, fs disk.FS, s *Store, value []byte) {
+	dir := s.eng.Load().Dir
+	names, err := fs.List(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range names {
+		path := fs.PathJoin(dir, name)
+		content, _ := disk.ReadFile(fs, path, 1<<30) // an unreadable file has no value
+		if at := bytes.Index(content, value[100:120]); at >= 0 {
+			flipBit(t, fs, path, int64(at))
+			return
+		}
+	}
+	t.Fatal("no file has the value")
 }
