@@ -19,7 +19,7 @@ import (
 // heartbeats.
 const scrubDay = time.Minute
 
-// daily is a cluster whose members were started together, and scrub once in each scrubDay.
+// daily is a cluster whose members were started together, and scrub once a day.
 type daily struct {
 	*Cluster
 	walks atomic.Int32 // how often a member has been asked by another for the first slice of its items
@@ -28,10 +28,10 @@ type daily struct {
 	release chan struct{}
 }
 
-func newDaily(t *testing.T, members int) *daily {
+func newDaily(t *testing.T, members int, day time.Duration) *daily {
 	d := &daily{release: make(chan struct{})}
 	d.Cluster = NewCluster(t, members, patient(time.Second), WithConfig(func(i int, cfg *replkv.Config) {
-		cfg.ScrubInterval = scrubDay
+		cfg.ScrubInterval = day
 		cfg.PeerDialOptions = append(cfg.PeerDialOptions, grpc.WithChainUnaryInterceptor(d.observer(i)))
 	}))
 	t.Cleanup(func() { close(d.release) })
@@ -39,6 +39,7 @@ func newDaily(t *testing.T, members int) *daily {
 	d.sets(d.Leader(), "key", 10, 1)
 	d.store(d.Leader(), "quiet", []byte("right"))
 	d.Quiesce()
+	d.separate(members, 2*time.Millisecond)
 	return d
 }
 
@@ -77,7 +78,7 @@ func TestMembersShareTheDailyComparison(t *testing.T) {
 		for _, staggered := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%d members, staggered %v", members, staggered), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					d := newDaily(t, members)
+					d := newDaily(t, members, scrubDay)
 					if staggered {
 						d.stagger()
 					}
@@ -99,7 +100,7 @@ func TestMembersShareTheDailyComparison(t *testing.T) {
 
 func TestRequestedScrubAlwaysCompares(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDaily(t, 3)
+		d := newDaily(t, 3, scrubDay)
 		for i := range 3 {
 			if n := d.comparisons(func() { noErrors(t, d.DB(i).Scrub(t.Context())) }); n != 1 {
 				t.Errorf("the scrub of member %d has made %d comparisons", i, n)
@@ -119,6 +120,7 @@ func TestSharedComparisonFindsDifference(t *testing.T) {
 			time.Sleep(scrubDay * 3 / 2)
 			d.Restart(victim)
 		},
+		"the next comparison hangs": func(d *daily, _ int) { d.stuck.Store(1 + 2) },
 		"the member that has compared restarts": func(d *daily, _ int) {
 			time.Sleep(scrubDay * 9 / 10)
 			d.Stop(2)
@@ -127,7 +129,7 @@ func TestSharedComparisonFindsDifference(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				d := newDaily(t, 3)
+				d := newDaily(t, 3, scrubDay)
 				for i := range 3 {
 					noErrors(t, d.DB(i).Scrub(t.Context()))
 				}
@@ -135,9 +137,9 @@ func TestSharedComparisonFindsDifference(t *testing.T) {
 				d.flush(0)
 				planted := time.Now()
 				then(d, 0)
-				time.Sleep(time.Until(planted.Add(2 * scrubDay)))
+				time.Sleep(time.Until(planted.Add(2*scrubDay + scrubDay/5)))
 				if s := d.DB(0).Status().Repair; s.Repairs != 1 {
-					t.Errorf("after two days: %+v", s)
+					t.Errorf("after two days and a scrub: %+v", s)
 				}
 			})
 		})
@@ -147,7 +149,7 @@ func TestSharedComparisonFindsDifference(t *testing.T) {
 func TestScrubsGoOnBesideStuckComparison(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
-		d := newDaily(t, 3)
+		d := newDaily(t, 3, scrubDay)
 		d.stuck.Store(1 + 0)
 		go d.DB(0).Scrub(t.Context())
 		time.Sleep(scrubDay * 5 / 4)
@@ -166,5 +168,24 @@ func TestScrubsGoOnBesideStuckComparison(t *testing.T) {
 				t.Errorf("member %d, a day after its scrub was due: %+v, %+v", i, s.Scrub, s.Comparison)
 			}
 		}
+	})
+}
+
+// TestScrubsDoNotWaitForEachOther makes the members' questions overlap, because each waits for a
+// silent member's answer.
+func TestScrubsDoNotWaitForEachOther(t *testing.T) {
+	sweep.Heavy(t)
+	synctest.Test(t, func(t *testing.T) {
+		const day = 5 * scrubDay // the members compare one after another, and each waits for that answer
+		d := newDaily(t, 5, day)
+		d.Lead(0)
+		d.Partition(d.others(4))
+		time.Sleep(day * 3 / 2)
+		for _, i := range d.others(4) {
+			if s := d.DB(i).Status().Scrub; s.Passed.IsZero() {
+				t.Errorf("member %d has not ended its first scrub: %+v", i, s)
+			}
+		}
+		d.Heal()
 	})
 }

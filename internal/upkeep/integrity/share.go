@@ -3,6 +3,7 @@ package integrity
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -31,13 +32,12 @@ var errGaveWay = errors.New("a scrub has been requested")
 func (s *scrubber) compareOrAccept(ctx context.Context) error {
 	c := s.compares
 	defer c.turn.claimed.Store(false)
-	// A member whose disk hangs may compare for good. That must not hold up the next scrub.
 	for began := time.Now(); !c.accepts(); {
 		mine := c.claimTurn(ctx)
 		switch {
 		case c.accepts(): // it has passed during the claim
 			return nil
-		case mine || time.Since(began) >= s.cfg.ScrubInterval:
+		case mine || s.overdue(began):
 			return s.compareNow(ctx)
 		case s.callers.Load() > 0:
 			return errGaveWay
@@ -49,18 +49,35 @@ func (s *scrubber) compareOrAccept(ctx context.Context) error {
 	return nil
 }
 
-// claimTurn reports whether no member is comparing the data. Each claims its turn before it asks,
-// so of two that ask together, at least one sees the other. The lower ID then keeps its claim.
+// overdue reports whether a scrub that has waited since began must compare regardless of others,
+// because a member whose disk hangs may compare for good.
+func (s *scrubber) overdue(began time.Time) bool {
+	agreed := s.compares.report().DataAgreed
+	return time.Since(began) >= s.cfg.ScrubInterval || (!agreed.IsZero() && time.Since(agreed)/2 >= s.cfg.ScrubInterval)
+}
+
+// claimTurn reports whether this member may compare the data, because no other one does. This is
+// the mutual exclusion of Burns and Lynch. Each member claims its turn before it asks, so of two
+// that ask together, at least one sees the other. The lower ID then keeps its claim.
 func (c *comparer) claimTurn(ctx context.Context) bool {
+	if !c.turn.claimed.Load() && len(c.othersComparing(ctx)) > 0 {
+		return false // repeated claims could keep the member that has the turn from ever beginning
+	}
 	c.turn.claimed.Store(true)
-	mine := len(c.busy) == 0
+	others := c.othersComparing(ctx)
+	if len(others) > 0 && slices.Min(others) < c.cfg.ID {
+		c.turn.claimed.Store(false)
+	}
+	return len(others) == 0 && len(c.busy) == 0
+}
+
+func (c *comparer) othersComparing(ctx context.Context) (ids []string) {
 	for _, p := range c.cfg.Peers.Conditions(ctx) {
-		mine = mine && !p.Comparing
-		if p.Comparing && p.ID < c.cfg.ID {
-			c.turn.claimed.Store(false)
+		if p.Comparing {
+			ids = append(ids, p.ID)
 		}
 	}
-	return mine
+	return ids
 }
 
 // comparing returns condition.Condition.Comparing.
