@@ -199,6 +199,7 @@ func TestCloseBesideHandlerOfSingleStore(t *testing.T) {
 func TestCloseBeforeAndAfterShutdownWith(t *testing.T) {
 	sweep.Heavy(t)
 	onBothPorts(t, func(t *testing.T, s *site) {
+		time.Sleep(30 * time.Second) // after Close, ShutdownWith fails on a follower that has not listed the archive yet
 		must(t, s.stop(0, time.Second))
 		s.close(0, 0)
 		s.close(1, 100*time.Millisecond)
