@@ -109,18 +109,10 @@ func (s *Store) HashSlice(rev kv.Revision, from string) (out Slice, err error) {
 	return out, err
 }
 
-// sliceBuffers hold the values of a slice, which are read in the order of the files, and hashed in
-// that of their keys.
-var sliceBuffers = sync.Pool{New: func() any { return new([sliceBytes]byte) }}
-
-// hashSlice reads up to batch values together.
+// hashSlice reads up to batch values together, in the order of the files.
 func hashSlice(src index.Source, rev kv.Revision, from string, batch int) (out Slice, err error) {
 	g := pager{Page: Page{Revision: rev, Limit: sliceItems, MaxBytes: sliceBytes}, src: src, changes: src.Changes(), batch: batch, verifies: true}
-	if batch > 1 {
-		buffer := sliceBuffers.Get().(*[sliceBytes]byte)
-		defer sliceBuffers.Put(buffer)
-		g.changes.Buffer = buffer[:0]
-	}
+	g.changes.Ascending = batch > 1
 	items, more, err := g.scan(kv.From(from))
 	if err != nil {
 		return out, err

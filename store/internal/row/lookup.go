@@ -35,9 +35,9 @@ func Clone(b []byte) []byte { return append([]byte{}, b...) }
 type ChangeReader struct {
 	From   pebble.Reader
 	Layout *Layout // where to look first
-	// Buffer is set by a caller that reads hundreds of values in the order of their revisions. An
-	// iterator then pays off even for distant ones. It appends the values until Buffer is full.
-	Buffer []byte
+	// Ascending is set by a caller that reads hundreds of values in the order of their revisions. An
+	// iterator then pays off even for distant ones.
+	Ascending bool
 
 	it, runs *pebble.Iterator // nil until they are needed
 	run      RunID            // the bounds of runs
@@ -48,8 +48,7 @@ type ChangeReader struct {
 // nearRevisions is about how many changes fit into a block.
 const nearRevisions = 128
 
-// Value returns the value that key was set to at revision rev. The caller owns it, unless it is in
-// Buffer.
+// Value returns the value that key was set to at revision rev. The caller owns it.
 func (c *ChangeReader) Value(rev uint64, key []byte) (value []byte, err error) {
 	run, near := c.Layout.Find(rev, key).ID, max(rev, c.rev)-min(rev, c.rev) <= nearRevisions
 	c.rev = rev
@@ -57,7 +56,7 @@ func (c *ChangeReader) Value(rev uint64, key []byte) (value []byte, err error) {
 	switch {
 	case run != InPlace:
 		b, err = c.inRun(run, rev, key)
-	case near || c.Buffer != nil:
+	case near || c.Ascending:
 		b, err = c.Row(rev, key)
 	default:
 		err = ErrNoChange
@@ -70,12 +69,7 @@ func (c *ChangeReader) Value(rev uint64, key []byte) (value []byte, err error) {
 		return nil, err
 	}
 	_, value, err = DecodeVersion(b, rev)
-	from := len(c.Buffer)
-	if from+len(value) >= cap(c.Buffer) {
-		return Clone(value), err
-	}
-	c.Buffer = append(c.Buffer, value...)
-	return c.Buffer[from:], err
+	return Clone(value), err
 }
 
 // inRun is like Row, for a change in a run.
