@@ -101,7 +101,7 @@ func (s *Store) HashSlice(rev kv.Revision, from string) (out Slice, err error) {
 	defer func() { err = errors.Join(err, v.Close()) }()
 	err = v.read(func(src index.Source) (err error) {
 		out, err = hashSlice(src, v.rev, from, sliceItems)
-		if errors.Is(err, kv.ErrCorrupt) { // the damage may be in what it has read beyond the slice
+		if err != nil { // the fault may be in what it has read beyond the slice
 			out, err = hashSlice(src, v.rev, from, 1)
 		}
 		return err

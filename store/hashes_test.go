@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 
@@ -125,6 +127,30 @@ func TestDamageFailsOnlyItsSlice(t *testing.T) {
 		}
 		if _, err := l.s.HashSlice(0, want.Next); !errors.Is(err, kv.ErrCorrupt) {
 			t.Errorf("the damaged slice: %v", err)
+		}
+	})
+}
+
+// TestSliceIsReadAgainAfterError covers a value beyond the slice that the disk cannot read.
+func TestSliceIsReadAgainAfterError(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := faultfs.New(disk.NewMem())
+		l := coldStore(t, Options{FS: fs}, 300, func(key int) int { return min(8000, 10+8000*key) })
+		want, err := l.s.HashSlice(0, "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		l.restart()
+		synctest.Wait()
+		var reads atomic.Int32
+		fs.SetFault(func(o faultfs.Op) error {
+			if o.Kind == faultfs.Read && strings.HasSuffix(o.Path, ".blob") && reads.Add(1) == 20 {
+				return syscall.EIO
+			}
+			return nil
+		})
+		if got, err := l.s.HashSlice(0, ""); got != want || err != nil || reads.Load() < 20 {
+			t.Errorf("after %d reads: got %+v and %v, want %+v", reads.Load(), got, err, want)
 		}
 	})
 }
