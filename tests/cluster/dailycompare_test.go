@@ -28,10 +28,10 @@ type daily struct {
 	release chan struct{}
 }
 
-func newDaily(t *testing.T, members int, day time.Duration) *daily {
+func newDaily(t *testing.T, members int) *daily {
 	d := &daily{release: make(chan struct{})}
 	d.Cluster = NewCluster(t, members, patient(time.Second), WithConfig(func(i int, cfg *replkv.Config) {
-		cfg.ScrubInterval = day
+		cfg.ScrubInterval = scrubDay
 		cfg.PeerDialOptions = append(cfg.PeerDialOptions, grpc.WithChainUnaryInterceptor(d.observer(i)))
 	}))
 	t.Cleanup(func() { close(d.release) })
@@ -72,13 +72,15 @@ func (d *daily) stagger() {
 	}
 }
 
+// TestMembersShareTheDailyComparison also checks that scrubs whose questions overlap do not wait for
+// each other.
 func TestMembersShareTheDailyComparison(t *testing.T) {
 	sweep.Heavy(t)
 	for _, members := range []int{3, 5} {
 		for _, staggered := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%d members, staggered %v", members, staggered), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					d := newDaily(t, members, scrubDay)
+					d := newDaily(t, members)
 					if staggered {
 						d.stagger()
 					}
@@ -100,7 +102,7 @@ func TestMembersShareTheDailyComparison(t *testing.T) {
 
 func TestRequestedScrubAlwaysCompares(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDaily(t, 3, scrubDay)
+		d := newDaily(t, 3)
 		for i := range 3 {
 			if n := d.comparisons(func() { noErrors(t, d.DB(i).Scrub(t.Context())) }); n != 1 {
 				t.Errorf("the scrub of member %d has made %d comparisons", i, n)
@@ -129,7 +131,7 @@ func TestSharedComparisonFindsDifference(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				d := newDaily(t, 3, scrubDay)
+				d := newDaily(t, 3)
 				for i := range 3 {
 					noErrors(t, d.DB(i).Scrub(t.Context()))
 				}
@@ -149,43 +151,24 @@ func TestSharedComparisonFindsDifference(t *testing.T) {
 func TestScrubsGoOnBesideStuckComparison(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
-		d := newDaily(t, 3, scrubDay)
+		d := newDaily(t, 3)
 		d.stuck.Store(1 + 0)
 		go d.DB(0).Scrub(t.Context())
-		time.Sleep(scrubDay * 5 / 4)
+		time.Sleep(scrubDay * 17 / 16)
 		if !d.DB(1).Status().Scrub.Running || !d.DB(2).Status().Scrub.Running {
 			t.Fatal("the scheduled scrubs do not wait")
 		}
 		began := time.Now()
-		if err := d.DB(1).Scrub(t.Context()); err != nil || time.Since(began) > scrubDay/6 {
+		if err := d.DB(1).Scrub(t.Context()); err != nil || time.Since(began) > scrubDay/8 {
 			t.Errorf("a requested scrub took %v: %v", time.Since(began), err)
 		}
 		time.Sleep(scrubDay / 4) // member 2 accepts that comparison
 		since := time.Now()
-		time.Sleep(2*scrubDay + scrubDay/4)
+		time.Sleep(scrubDay * 3 / 2)
 		for _, i := range []int{1, 2} {
 			if s := d.DB(i).Status(); s.Scrub.Passed.Before(since) || s.Comparison.DataAgreed.Before(since) {
-				t.Errorf("member %d, a day after its scrub was due: %+v, %+v", i, s.Scrub, s.Comparison)
+				t.Errorf("member %d, half a day after its scrub was due: %+v, %+v", i, s.Scrub, s.Comparison)
 			}
 		}
-	})
-}
-
-// TestScrubsDoNotWaitForEachOther makes the members' questions overlap, because each waits for a
-// silent member's answer.
-func TestScrubsDoNotWaitForEachOther(t *testing.T) {
-	sweep.Heavy(t)
-	synctest.Test(t, func(t *testing.T) {
-		const day = 5 * scrubDay // the members compare one after another, and each waits for that answer
-		d := newDaily(t, 5, day)
-		d.Lead(0)
-		d.Partition(d.others(4))
-		time.Sleep(day * 3 / 2)
-		for _, i := range d.others(4) {
-			if s := d.DB(i).Status().Scrub; s.Passed.IsZero() {
-				t.Errorf("member %d has not ended its first scrub: %+v", i, s)
-			}
-		}
-		d.Heal()
 	})
 }

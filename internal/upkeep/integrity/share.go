@@ -50,10 +50,10 @@ func (s *scrubber) compareOrAccept(ctx context.Context) error {
 }
 
 // overdue reports whether a scrub that has waited since began must compare regardless of others,
-// because a member whose disk hangs may compare for good.
+// because a member whose disk hangs may compare for good. The wait also puts off the next scrub.
 func (s *scrubber) overdue(began time.Time) bool {
 	agreed := s.compares.report().DataAgreed
-	return time.Since(began) >= s.cfg.ScrubInterval || (!agreed.IsZero() && time.Since(agreed)/2 >= s.cfg.ScrubInterval)
+	return time.Since(began) >= s.cfg.ScrubInterval/4 || (!agreed.IsZero() && time.Since(agreed)/2 >= s.cfg.ScrubInterval)
 }
 
 // claimTurn reports whether this member may compare the data, because no other one does. This is
