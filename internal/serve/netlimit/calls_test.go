@@ -283,18 +283,42 @@ func countedLater(l *Listener) int64 {
 	return l.unfinished.Load()
 }
 
-// gRPC keeps the request of such a call twice: as it has arrived, and decoded.
-func TestCallsThatNeverEndCountTwice(t *testing.T) {
+func TestCallsThatNeverEndAreLimited(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		l, cc := serveEcho(t)
 		first, _ := sendOne(t, cc, "Echo", 0)
 		for sent := 0; first.Context().Err() == nil; sent++ {
-			if most := (maxUnfinished + mostBurst) >> 20; 2*sent > most+20 {
+			if sent > mostBurst>>20+10 {
 				t.Fatalf("the connection is open with %d MiB of requests, of which %d are counted", sent, l.unfinished.Load()>>20)
 			}
 			sendOne(t, cc, "Echo", 1<<20)
 			time.Sleep(crowdedFor / 4)
+		}
+	})
+}
+
+func TestRequestsMayWaitInTheFirstInterceptor(t *testing.T) {
+	sweep.Heavy(t)
+	synctest.Test(t, func(t *testing.T) {
+		_, cc := serveEcho(t, onLarge(func(func() (any, error)) (any, error) {
+			time.Sleep(3 * crowdedFor)
+			return nil, errRefused
+		}))
+		time.Sleep(relieveEvery) // so that the listener looks at its connections
+		errs := make(chan error)
+		const calls = 200 // more than half of the listener's limit
+		for range calls {
+			go func() { errs <- invoke(cc, "Echo", 1<<20) }()
+		}
+		answered := 0
+		for range calls {
+			if status.Code(<-errs) == codes.PermissionDenied {
+				answered++
+			}
+		}
+		if answered != calls {
+			t.Errorf("%d of %d calls have got the interceptor's answer", answered, calls)
 		}
 	})
 }
