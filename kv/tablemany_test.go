@@ -136,3 +136,41 @@ func TestUpdateKeepsOnlySomeReads(t *testing.T) {
 		})))
 	})
 }
+
+func TestUpdatesShareTheRoomForScannedItems(t *testing.T) {
+	const keys, valueBytes = 3, 1_000_000
+	synctest.Test(t, func(t *testing.T) {
+		c, requests := countingClient(t)
+		for i := range keys {
+			must(t, errOf(c.Set(t.Context(), fmt.Sprint(i), make([]byte, valueBytes))))
+		}
+		getAll := func(tx *kv.Tx, want int64) {
+			t.Helper()
+			requests.Store(0)
+			for i := range keys {
+				must(t, errOf(tx.Get(fmt.Sprint(i))))
+			}
+			if requests.Load() != want {
+				t.Errorf("%d requests, want %d", requests.Load(), want)
+			}
+		}
+		afterScan := func(then func(*kv.Tx)) {
+			must(t, errOf(c.Update(t.Context(), func(tx *kv.Tx) error {
+				for _, err := range tx.Scan(kv.All()) {
+					must(t, err)
+				}
+				then(tx)
+				return nil
+			})))
+		}
+		for range 2 { // the second round needs the room that the first has returned
+			afterScan(func(first *kv.Tx) {
+				getAll(first, 0)
+				afterScan(func(second *kv.Tx) {
+					getAll(second, 2) // 4 MiB have room for one more value
+					getAll(second, 0) // Gets have room of their own
+				})
+			})
+		}
+	})
+}
