@@ -147,10 +147,7 @@ func TestKeepAliveFollowsOtherCalls(t *testing.T) {
 		f := newFront(t, 10*time.Millisecond)
 		f.serve("a", members.DB(0))
 		f.serve("b", members.DB(1))
-		store, err := client.Dial(client.Config{Endpoints: []string{"passthrough:///a:1", "passthrough:///b:1"}, Insecure: true,
-			DialOptions: []grpc.DialOption{grpc.WithContextDialer(f.net.Dialer(caller))}})
-		must(t, err)
-		defer store.Close()
+		store := f.direct("a", "b")
 		lease, err := store.Grant(t.Context(), time.Minute)
 		must(t, err)
 		members.Partition([]int{0}, []int{1, 2})
@@ -160,6 +157,24 @@ func TestKeepAliveFollowsOtherCalls(t *testing.T) {
 		took := crowd(t, 1, func(ctx context.Context) error { return errOf(store.KeepAliveOnce(ctx, lease)) })
 		if took > time.Second {
 			t.Errorf("the keep-alive has taken %v", took)
+		}
+	})
+}
+
+// The other member cannot answer the probes of all calls in time.
+func TestCrowdLeavesACutOffMemberTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		members := replkvtest.NewCluster(t, 3)
+		members.Lead(2)
+		f := newFront(t, 300*time.Millisecond)
+		f.serve("a", members.DB(0))
+		f.serve("b", members.DB(1), grpc.MaxConcurrentStreams(streams))
+		store := f.direct("a", "b")
+		must(t, errOf(store.Set(t.Context(), "k", nil)))
+		members.Partition([]int{0}, []int{1, 2})
+		defer members.Heal()
+		if took := crowd(t, 4*streams, get(store)); took > 5*time.Second {
+			t.Errorf("the calls have taken %v", took)
 		}
 	})
 }

@@ -64,6 +64,18 @@ func (f *front) client(hosts ...string) *client.Client {
 	return c
 }
 
+// direct returns a client with an endpoint for each host.
+func (f *front) direct(hosts ...string) *client.Client {
+	cfg := client.Config{Insecure: true, DialOptions: []grpc.DialOption{grpc.WithContextDialer(f.net.Dialer(caller))}}
+	for _, host := range hosts {
+		cfg.Endpoints = append(cfg.Endpoints, "passthrough:///"+host+":1")
+	}
+	c, err := client.Dial(cfg)
+	must(f.t, err)
+	f.t.Cleanup(func() { c.Close() })
+	return c
+}
+
 // crowd makes n calls at once. They have metadata, so that they share no request. crowd returns the
 // time that they have taken.
 func crowd(t *testing.T, n int, call func(context.Context) error) time.Duration {
