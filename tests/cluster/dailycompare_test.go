@@ -159,7 +159,7 @@ func TestScrubsGoOnBesideStuckComparison(t *testing.T) {
 			t.Fatal("the scheduled scrubs do not wait")
 		}
 		began := time.Now()
-		if err := d.DB(1).Scrub(t.Context()); err != nil || time.Since(began) > scrubDay/8 {
+		if err := d.DB(1).Scrub(t.Context()); err != nil || time.Since(began) > 2*time.Second { // the comparison takes one
 			t.Errorf("a requested scrub took %v: %v", time.Since(began), err)
 		}
 		time.Sleep(scrubDay / 4) // member 2 accepts that comparison

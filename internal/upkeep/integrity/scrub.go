@@ -62,11 +62,12 @@ type scrubber struct {
 	found    chan<- struct{}             // signaled when a scrub has found damage or a difference
 	status   atomic.Pointer[ScrubStatus] // without Damage; only run replaces it
 	requests chan chan error
-	callers  atomic.Int32 // how many are waiting to send a request
+	called   chan struct{} // ends the pause of a scheduled scrub; capacity 1
+	callers  atomic.Int32  // how many are waiting to send a request
 }
 
 func newScrubber(cfg *Config, rate *feed.Rate, compares *comparer, found chan<- struct{}) *scrubber {
-	s := &scrubber{cfg: cfg, rate: rate, compares: compares, found: found, requests: make(chan chan error)}
+	s := &scrubber{cfg: cfg, rate: rate, compares: compares, found: found, called: make(chan struct{}, 1), requests: make(chan chan error)}
 	s.status.Store(&ScrubStatus{Passed: cfg.Dir.Scrubbed})
 	return s
 }
@@ -93,6 +94,7 @@ func (s *scrubber) now(ctx context.Context) error {
 func (s *scrubber) request(ctx context.Context, result chan error) error {
 	s.callers.Add(1)
 	defer s.callers.Add(-1)
+	wait.Wake(s.called)
 	select {
 	case s.requests <- result:
 		return nil

@@ -42,7 +42,7 @@ func (s *scrubber) compareOrAccept(ctx context.Context) error {
 		case s.callers.Load() > 0:
 			return errGaveWay
 		}
-		if err := wait.Pause(ctx, nil, s.cfg.takes(timeouts.CompareChains)); err != nil {
+		if err := wait.Pause(ctx, s.called, s.cfg.takes(timeouts.CompareChains)); err != nil {
 			return err
 		}
 	}
