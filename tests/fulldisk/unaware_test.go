@@ -111,10 +111,53 @@ func TestDeletingThroughMemberThatStaysBehind(t *testing.T) {
 		w.sleep(10 * time.Second)
 		began := time.Now()
 		_, err := w.cluster.DB(2).DeleteRange(w.Context(), replkv.Prefix(dataPrefix))
-		if !errors.Is(err, replkv.ErrQuota) || !strings.Contains(err.Error(), "another member") || time.Since(began) > 4*time.Second {
+		if err != nil || time.Since(began) > time.Second {
 			t.Errorf("DeleteRange has returned %v after %v", err, time.Since(began))
 		}
+		w.sleep(5 * time.Second)
 	})
+}
+
+// TestDeletingThroughMemberThatCatchesUp uses a member that has room, but cannot count the keys yet.
+func TestDeletingThroughMemberThatCatchesUp(t *testing.T) {
+	sweep.Heavy(t)
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 0, setting{members: 3, total: 64 * mib, free: 64 * mib})
+		w.enlarge(2)
+		w.must("Lead", w.cluster.Lead(0))
+		w.stop(2, false)
+		w.write(shape{keyBytes: 16, valueBytes: 10_000, writers: 1, pause: 100 * time.Millisecond}, math.MaxInt64)
+		w.cluster.Delay(0, 2, 300*time.Millisecond)
+		w.must("Open", w.cluster.Open(2))
+		_, err := w.cluster.DB(2).DeleteRange(w.Context(), replkv.Prefix(dataPrefix))
+		if !errors.Is(err, replkv.ErrQuota) || !strings.Contains(err.Error(), "another member") {
+			t.Errorf("DeleteRange has returned %v", err)
+		}
+	})
+}
+
+// TestShutdownWaitsForDeletionThatAsksForRoom begins Shutdown during that round trip.
+func TestShutdownWaitsForDeletionThatAsksForRoom(t *testing.T) {
+	sweep.Heavy(t)
+	for through := range 2 {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t, 0, setting{members: 3, total: 10_000 * mib, free: 10_000 * mib})
+			w.must("Lead", w.cluster.Lead(0))
+			w.cluster.Delay(1, 0, 10*time.Millisecond)
+			w.cluster.Delay(2, 0, 10*time.Millisecond)
+			db := w.cluster.DB(through)
+			_, err := db.Set(w.Context(), dataPrefix+"k", nil)
+			w.must("Set", err)
+			deleted := make(chan error, 1)
+			go func() {
+				_, err := db.DeleteRange(w.Context(), replkv.Prefix(dataPrefix))
+				deleted <- err
+			}()
+			synctest.Wait()
+			w.must("Shutdown", db.Shutdown(w.Context()))
+			w.must("DeleteRange", <-deleted)
+		})
+	}
 }
 
 // TestDeletingDisregardsOneLowFollower checks that a new leader finds out that an idle follower has
