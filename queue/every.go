@@ -53,8 +53,10 @@ type repetition struct {
 // corrected, and Repeat has run for three minutes, each further period gets a job, even if it has
 // had one too early. Repeat cannot tell this from a lone process whose clock has gone back. So that
 // one repeats the periods that begin more than 90 seconds later, or a period and a half if that is
-// shorter. All this needs one more key, of up to 1 KiB. If the store's limits are too low for that,
-// clocks that disagree can repeat or miss periods.
+// shorter. A period that has had a job too early gets no other if the correction falls into it, or
+// if Repeat did not run during the period before it, because both look like a start with an old time.
+// All this needs one more key, of up to 1 KiB. If the store's limits are too low for that, clocks
+// that disagree can repeat or miss periods.
 //
 // Repeat returns kv.ErrInvalidArgument when the schedule has no further period.
 func (q Queue[T]) Repeat(ctx context.Context, name string, s Schedule, value T, opts ...RepeatOption) error {

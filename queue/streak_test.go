@@ -32,6 +32,7 @@ func TestStreaks(t *testing.T) {
 		{"behind by another time at each start", Interval(time.Hour), "99 1 99 3 99 5 99 7 99 9 99 11 99 13 99 15 99 17 99", "99 1 3 5 7 9 11 13 15 17"},
 		{"a little ahead", Interval(time.Hour), "1 2 1 2 3 2 3", "1 2 3"},
 		{"ahead once", Interval(time.Hour), "1 5 1 2 3 4 5 6", "1 5 2 3 4 5 6"},
+		{"ahead once, and stopped before that period", Interval(time.Hour), "1 5 1 2 5 6", "1 5 2 6"},
 		{"ahead from the start", Interval(time.Hour), "900 1 2", "900 1 2"},
 		{"ahead for long, and corrected", Interval(time.Hour), "4 5 6 7 8 9 5 6 7", "4 5 6 7 8 9 6 7"},
 		{"two clocks", Interval(time.Hour), "1 5 1 5 2 6 2 6 3 7 4 8 5 9 5 9 6 10", "1 5 2 6 3 7 4 8 9 10"},
