@@ -28,8 +28,7 @@ const (
 // pausedDeletions counts the batches that have had to pause, until they have a result.
 type pausedDeletions struct {
 	count    atomic.Int64
-	ranges   atomic.Int64 // those that have passed AwaitRooms, or are waiting there
-	draining atomic.Bool  // later batches are not counted
+	draining atomic.Bool // later batches are not counted
 }
 
 // Drain waits briefly for the results of the deletions that have paused so far, so that a member
@@ -38,7 +37,7 @@ func (q *Quota) Drain(ctx context.Context) {
 	q.paused.draining.Store(true)
 	ctx, cancel := context.WithTimeout(ctx, min(2*longestPause, wait.TimeLeft(ctx, ctx)/deadlineShare))
 	defer cancel()
-	for ctx.Err() == nil && q.paused.count.Load()+q.paused.ranges.Load() > 0 {
+	for ctx.Err() == nil && q.paused.count.Load() > 0 {
 		wait.Pause(ctx, nil, pollEvery)
 	}
 }
