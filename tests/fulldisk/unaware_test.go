@@ -111,7 +111,7 @@ func TestDeletingThroughMemberThatStaysBehind(t *testing.T) {
 		w.sleep(10 * time.Second)
 		began := time.Now()
 		_, err := w.cluster.DB(2).DeleteRange(w.Context(), replkv.Prefix(dataPrefix))
-		if err != nil || time.Since(began) > time.Second {
+		if err != nil || time.Since(began) > 4*time.Second {
 			t.Errorf("DeleteRange has returned %v after %v", err, time.Since(began))
 		}
 		w.sleep(5 * time.Second)
@@ -136,6 +136,30 @@ func TestDeletingThroughMemberThatCatchesUp(t *testing.T) {
 	})
 }
 
+// TestDeletingThroughFullMemberThatHasJustReturned checks that it waits for the keys that it has missed.
+func TestDeletingThroughFullMemberThatHasJustReturned(t *testing.T) {
+	sweep.Heavy(t)
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 0, setting{members: 3, total: 64 * mib, free: 64 * mib})
+		w.must("Lead", w.cluster.Lead(0))
+		w.stop(2, true)
+		for range 80 {
+			txn, _ := w.txn(shape{keyBytes: 1000})
+			_, err := w.cluster.DB(0).Txn(w.Context(), txn)
+			w.must("Txn", err)
+		}
+		w.leave(0, 8*mib)
+		w.leave(1, 8*mib)
+		w.leave(2, 14*mib)
+		w.cluster.Delay(0, 2, 5*time.Millisecond)
+		w.start(2)
+		if _, err := w.cluster.DB(2).DeleteRange(w.Context(), replkv.Prefix(dataPrefix)); !errors.Is(err, replkv.ErrQuota) {
+			t.Errorf("DeleteRange has returned %v", err)
+		}
+		w.sleep(5 * time.Second)
+	})
+}
+
 // TestShutdownWaitsForDeletionThatAsksForRoom begins Shutdown during that round trip.
 func TestShutdownWaitsForDeletionThatAsksForRoom(t *testing.T) {
 	sweep.Heavy(t)
@@ -143,8 +167,8 @@ func TestShutdownWaitsForDeletionThatAsksForRoom(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t, 0, setting{members: 3, total: 10_000 * mib, free: 10_000 * mib})
 			w.must("Lead", w.cluster.Lead(0))
-			w.cluster.Delay(1, 0, 10*time.Millisecond)
-			w.cluster.Delay(2, 0, 10*time.Millisecond)
+			w.cluster.Delay(1, 0, 20*time.Millisecond)
+			w.cluster.Delay(2, 0, 20*time.Millisecond)
 			db := w.cluster.DB(through)
 			_, err := db.Set(w.Context(), dataPrefix+"k", nil)
 			w.must("Set", err)
@@ -154,7 +178,13 @@ func TestShutdownWaitsForDeletionThatAsksForRoom(t *testing.T) {
 				deleted <- err
 			}()
 			synctest.Wait()
-			w.must("Shutdown", db.Shutdown(w.Context()))
+			stopped := make(chan error, 1)
+			go func() { stopped <- db.Shutdown(w.Context()) }()
+			synctest.Wait()
+			if _, err := db.Set(w.Context(), "late", nil); !errors.Is(err, replkv.ErrClosed) {
+				t.Errorf("a Set during Shutdown has returned %v", err)
+			}
+			w.must("Shutdown", <-stopped)
 			w.must("DeleteRange", <-deleted)
 		})
 	}

@@ -53,6 +53,7 @@ type Writer struct {
 	added  uint64
 	closed bool
 	lone   bool // whether the newest batch had only one operation
+	places int  // how many are held
 
 	session command.SessionID // NoSession if a session must be opened
 	seq     uint64            // number of the newest batch
@@ -133,8 +134,13 @@ func (w *Writer) Overloaded() uint64 { return w.overloaded.Load() }
 // Do commits one operation. It returns early if ctx or limit is done. If Err is nil, Result
 // contains the operation's status.
 func (w *Writer) Do(ctx, limit context.Context, op *command.Op) Answer {
+	return w.DoIn(ctx, limit, Place{}, op)
+}
+
+// DoIn is like Do, for an operation that may hold a place.
+func (w *Writer) DoIn(ctx, limit context.Context, place Place, op *command.Op) Answer {
 	p := w.pending(op)
-	alone, err := w.enqueue(p)
+	alone, err := w.enqueue(p, place)
 	if err != nil {
 		return Answer{Err: err, Outcome: kv.OutcomeNotDone}
 	}
@@ -173,10 +179,10 @@ func (w *Writer) free(p *pendingOp) {
 
 // enqueue queues p. If alone is true, p is the only operation in the queue, and the caller must call
 // sendAlone.
-func (w *Writer) enqueue(p *pendingOp) (alone bool, err error) {
+func (w *Writer) enqueue(p *pendingOp, place Place) (alone bool, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.closed {
+	if w.closed && place.of == nil {
 		return false, kv.ErrClosed
 	}
 	if w.bytes+int64(len(p.enc)) > w.cfg.MaxQueued {
@@ -501,5 +507,5 @@ func (w *Writer) Drain(ctx, limit context.Context) error {
 func (w *Writer) Drained() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return len(w.queue) == 0 && len(w.open) == 0 && w.under+w.answering == 0
+	return len(w.queue) == 0 && len(w.open) == 0 && w.under+w.answering+w.places == 0
 }
