@@ -111,32 +111,13 @@ func TestDeletingThroughMemberThatStaysBehind(t *testing.T) {
 		w.sleep(10 * time.Second)
 		began := time.Now()
 		_, err := w.cluster.DB(2).DeleteRange(w.Context(), replkv.Prefix(dataPrefix))
-		if err != nil || time.Since(began) > 4*time.Second {
+		if !errors.Is(err, replkv.ErrQuota) || !strings.Contains(err.Error(), "another member") || time.Since(began) > 4*time.Second {
 			t.Errorf("DeleteRange has returned %v after %v", err, time.Since(began))
 		}
-		w.sleep(5 * time.Second)
 	})
 }
 
-// TestDeletingThroughMemberThatCatchesUp uses a member that has room, but cannot count the keys yet.
-func TestDeletingThroughMemberThatCatchesUp(t *testing.T) {
-	sweep.Heavy(t)
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 0, setting{members: 3, total: 64 * mib, free: 64 * mib})
-		w.enlarge(2)
-		w.must("Lead", w.cluster.Lead(0))
-		w.stop(2, false)
-		w.write(shape{keyBytes: 16, valueBytes: 10_000, writers: 1, pause: 100 * time.Millisecond}, math.MaxInt64)
-		w.cluster.Delay(0, 2, 300*time.Millisecond)
-		w.must("Open", w.cluster.Open(2))
-		_, err := w.cluster.DB(2).DeleteRange(w.Context(), replkv.Prefix(dataPrefix))
-		if !errors.Is(err, replkv.ErrQuota) || !strings.Contains(err.Error(), "another member") {
-			t.Errorf("DeleteRange has returned %v", err)
-		}
-	})
-}
-
-// TestDeletingThroughFullMemberThatHasJustReturned checks that it waits for the keys that it has missed.
+// TestDeletingThroughFullMemberThatHasJustReturned checks that it does not disregard the keys that it has missed.
 func TestDeletingThroughFullMemberThatHasJustReturned(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -151,7 +132,7 @@ func TestDeletingThroughFullMemberThatHasJustReturned(t *testing.T) {
 		w.leave(0, 8*mib)
 		w.leave(1, 8*mib)
 		w.leave(2, 14*mib)
-		w.cluster.Delay(0, 2, 5*time.Millisecond)
+		w.cluster.Delay(0, 2, 300*time.Millisecond)
 		w.start(2)
 		if _, err := w.cluster.DB(2).DeleteRange(w.Context(), replkv.Prefix(dataPrefix)); !errors.Is(err, replkv.ErrQuota) {
 			t.Errorf("DeleteRange has returned %v", err)

@@ -484,8 +484,8 @@ func (w *Writer) requeueLocked(ops []*pendingOp) {
 	slices.SortFunc(w.queue, func(a, b *pendingOp) int { return cmp.Compare(a.order, b.order) })
 }
 
-// Close makes the writer refuse new operations. Operations that it has already accepted continue
-// until Run's ctx is done.
+// Close makes the writer refuse new operations that hold no Place. Operations that it has already
+// accepted continue until Run's ctx is done.
 func (w *Writer) Close() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
