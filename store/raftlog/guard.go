@@ -123,13 +123,20 @@ type Guard struct {
 	keeper *keeper // writes the floor; nil if there is none
 	pins   pins
 	//lint:ignore U1000 hidden.Of reaches it
-	trimmer
+	guardAccess
 	// tornVote is set while the stored candidate may belong to an older vote than the stored term.
 	tornVote atomic.Bool
 
 	closeOnce sync.Once
 	closeErr  error
+	closing   []<-chan struct{} // closed as the parts end, which may be after Close if the disk hangs
 }
+
+// guardAccess holds the parts of a Guard that only replkv itself uses.
+type guardAccess = hidden.Field[struct {
+	Trim    func(keep uint64, tailBytes int64, flush func() (durable uint64, err error)) (first uint64, err error)
+	Blocked func() bool
+}]
 
 // A Store may have these methods of Log.
 type (
@@ -143,7 +150,8 @@ func NewGuard(store Store, o GuardOptions) *Guard {
 	o = o.withDefaults()
 	g := &Guard{store: store, opts: o, failed: newFailure(o.Logger, o.OnFatal)}
 	g.sizer, _ = store.(sizer)
-	*hidden.Of(g) = g.trim
+	hidden.Of(g).Trim = g.trim
+	hidden.Of(g).Blocked = g.blocked
 	bounded, ok := store.(boundedWriter)
 	if o.Deadline > 0 && (!ok || !bounded.WritesBounded()) {
 		g.worker = startWorker(g.failed)
@@ -208,24 +216,47 @@ func (g *Guard) close() error {
 	var floorErr error
 	if g.keeper != nil {
 		floorErr = g.keeper.close()
+		g.closing = append(g.closing, g.keeper.worker.ended)
 	}
 	closer, ok := g.store.(io.Closer)
-	switch err := g.failed.err(); {
-	case !ok:
-		return cmp.Or(err, floorErr)
-	case errors.Is(err, ErrStalled):
+	if !ok {
+		return cmp.Or(g.failed.err(), floorErr)
+	}
+	released := make(chan struct{})
+	if own, ok := g.store.(*Log); ok {
+		g.closing = append(g.closing, own.released)
+	} else {
+		g.closing = append(g.closing, released)
+	}
+	closeStore := func() error {
+		err := closer.Close()
+		if !errors.Is(err, ErrStalled) { // otherwise the store has left its files open
+			close(released)
+		}
+		return err
+	}
+	if err := g.failed.err(); errors.Is(err, ErrStalled) {
 		go func() { // may wait until the disk recovers
 			if g.worker != nil {
 				<-g.worker.ended
 			}
-			closer.Close()
+			closeStore()
 		}()
 		return err
 	}
-	if err := closer.Close(); err != nil {
-		return err
+	return cmp.Or(closeStore(), floorErr)
+}
+
+// blocked reports whether a hanging disk still keeps files open. Close must have returned.
+func (g *Guard) blocked() bool {
+	for _, ended := range g.closing {
+		select {
+		case <-ended:
+		default:
+			return true
+		}
 	}
-	return floorErr
+	return false
 }
 
 // leave handles an error from the store. If the Guard is armed, leave ends the goroutine instead of

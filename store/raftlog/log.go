@@ -46,6 +46,7 @@ type Log struct {
 
 	closeOnce sync.Once
 	closeErr  error
+	released  chan struct{} // closed once Close has closed the files
 
 	mu struct { // protects the fields below; never held while reading or writing a file
 		sync.Mutex
@@ -68,7 +69,7 @@ type Log struct {
 func Open(dir string, o Options) (*Log, error) {
 	o = o.withDefaults()
 	dir = disk.Resolve(o.FS, dir)
-	l := &Log{opts: o, dir: dir, gate: gate.New(), failed: newFailure(o.Logger, o.OnFatal)}
+	l := &Log{opts: o, dir: dir, gate: gate.New(), released: make(chan struct{}), failed: newFailure(o.Logger, o.OnFatal)}
 	l.mu.tail.limit = o.CacheBytes
 	err := disk.MkdirAll(o.FS, dir)
 	if err == nil {
@@ -254,6 +255,7 @@ func (l *Log) close() error {
 
 // finish waits for calls in progress, and closes the files.
 func (l *Log) finish() error {
+	defer close(l.released)
 	<-l.gate.Idle()
 	// Write one more frame, to prove that all frames before it were complete.
 	err := l.worker.do("close", l.opts.WriteDeadline, func() error { return l.writeStable(l.stable()) })

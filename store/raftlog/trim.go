@@ -1,11 +1,6 @@
 package raftlog
 
-import "github.com/replkv/replkv/internal/base/hidden"
-
 // This file gives disk space back: when there is little of it, and when a single store is closed.
-
-// trimmer gives replkv itself access to Guard.trim.
-type trimmer = hidden.Field[func(keep uint64, tailBytes int64, flush func() (durable uint64, err error)) (first uint64, err error)]
 
 // trim deletes the spare files, and the oldest files of the log. It keeps the entries from keep on,
 // the last tailBytes unless TrailingBytes is less, what is pinned, and what the state does not hold
