@@ -170,6 +170,9 @@ func (r *decisionRound) discoverByName() Step {
 	}
 	if running := filterPeers(r.answers.Peers, func(p *PeerInfo) bool { return p.ProcessID != r.ProcessID && p.hasCluster() && p.HasData }); len(running) > 0 {
 		r.notes.Sees, r.notes.agreedSince = [16]byte{}, time.Time{}
+		if voters := r.votersIfLate(running); voters != nil {
+			return Step{Action: Found, Voters: voters}
+		}
 		return r.join(running)
 	}
 	if r.archiveListingDue() {

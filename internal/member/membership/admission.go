@@ -24,6 +24,11 @@ func (m *members) join(ctx context.Context, req *peerpb.JoinRequest) (after kv.M
 		return after, m.not(fmt.Errorf("%w: malformed join request from %q at %q", kv.ErrInvalidArgument, req.GetId(), req.GetAddr()))
 	}
 	err = m.exclusively(ctx, func(table kv.Membership) error {
+		if req.GetManaged() && m.g.Founding() && m.g.heldByOther(req) {
+			// A founder has lost its disk before it could confirm the format. Only a later format lets
+			// it join again. After a failure, its next request tries again.
+			_ = m.upgrade(ctx, table, newest(m.g.cfg.Release), true)
+		}
 		if err := m.name(ctx, table); err != nil { // first, because the format decides who may join, and as what
 			return err
 		}
@@ -85,7 +90,7 @@ func (m *members) checkJoin(req *peerpb.JoinRequest) error {
 // makeRoom frees the ID and the address of a member that asks to join, if their holders are silent.
 func (m *members) makeRoom(ctx context.Context, table kv.Membership, req *peerpb.JoinRequest) (_ kv.Membership, err error) {
 	g, id := m.g, req.GetId()
-	if row, _ := g.cfg.Dir.State.Member(id); row.Added > 0 && row.Incarnation != [16]byte{} && row.Incarnation != [16]byte(req.GetIncarnation()) {
+	if g.heldByOther(req) {
 		if !g.isGone(id) {
 			return table, m.not(fmt.Errorf("%w: another process has just answered as %s; this one joins once that is silent", kv.ErrUnsafeChange, id))
 		}
@@ -99,6 +104,12 @@ func (m *members) makeRoom(ctx context.Context, table kv.Membership, req *peerpb
 		return table, nil
 	}
 	return m.vacate(ctx, table, table.Members[i])
+}
+
+// heldByOther reports whether the ID in a request to join is registered with another directory.
+func (g *Group) heldByOther(req *peerpb.JoinRequest) bool {
+	row, _ := g.cfg.Dir.State.Member(req.GetId())
+	return row.Added > 0 && row.Incarnation != [16]byte{} && row.Incarnation != [16]byte(req.GetIncarnation())
 }
 
 // isGone reports whether a member has not answered this leader for a while.

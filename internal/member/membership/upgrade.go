@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -171,6 +172,7 @@ func (m *members) confirm(ctx context.Context, x kv.Member) confirmation {
 	switch {
 	case err != nil:
 		c.err = err
+	case who.From == x.ID && g.replacesFounder(who, resp): // it will take that founder's place, so its release counts
 	case who.From != x.ID || !g.related(who):
 		c.err = fmt.Errorf("it has not joined, or another member answers at %s", x.Addr)
 	default:
@@ -180,6 +182,13 @@ func (m *members) confirm(ctx context.Context, x kv.Member) confirmation {
 	c.founder = who.Since == 1
 	c.founding = resp.GetFounding()
 	return c
+}
+
+// replacesFounder reports whether a peer is empty, and will join this new cluster by itself. The
+// token tells it from an empty member of another environment.
+func (g *Group) replacesFounder(who transport.Identity, resp *peerpb.HelloResponse) bool {
+	token := g.cfg.Dir.Identity.Token()
+	return g.cfg.Voters > 0 && g.Founding() && who.Cluster == [16]byte{} && bytes.Equal(resp.GetReadiness().GetToken(), token[:])
 }
 
 // upgradeByItself raises a new cluster, and any cluster with Config.AutoUpgrade. It runs until the
