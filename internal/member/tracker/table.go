@@ -49,6 +49,7 @@ type Peer struct {
 	// no report.
 	Condition condition.Condition
 	Stopping  bool // its latest start has said that it is stopping
+	Voteless  bool // it has refused to vote since the latest change of leader, because it may not
 	progress
 	failing time.Time // since when all requests have failed, or zero
 	// start is that of the latest process that was accepted. twin is one that was refused beside
@@ -82,6 +83,7 @@ func (n *Table) Note(id string, err error) {
 	if err == nil {
 		x.Contact, x.Called = time.Now(), time.Time{}
 	} else {
+		x.Voteless = x.Voteless || strings.Contains(err.Error(), NoVote)
 		x.interrupt()
 	}
 	n.logReach(id, x)
@@ -123,6 +125,7 @@ func (n *Table) Elected() {
 	n.elected = time.Now()
 	for _, x := range n.by {
 		x.progress = progress{Followed: x.Followed}
+		x.Voteless = false
 	}
 }
 

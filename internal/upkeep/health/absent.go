@@ -3,6 +3,7 @@ package health
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/replkv/replkv/kv"
@@ -88,6 +89,17 @@ func forQuorum(voters []absent, lost bool) string {
 		return strings.Join(steps, "; ") + ". If too few of them can ever come back, see: replkv recover --help"
 	}
 	return strings.Join(steps, "; ")
+}
+
+// forVoteless is the advice for a cluster that elects no leader, because some voters may not vote.
+// Only a leader can change that, so waiting does not help.
+func forVoteless(ids []string, voters []absent) string {
+	why := list(ids) + " may not vote until a leader has confirmed that the directory is complete"
+	others := slices.DeleteFunc(voters, func(a absent) bool { return slices.Contains(ids, a.id) })
+	if len(others) == 0 {
+		return why + ". If the other voters are no majority, see: replkv recover --help"
+	}
+	return why + ", so the other voters are needed: " + forQuorum(others, true)
 }
 
 // These two are the advice for a cluster without a problem, which its verdict therefore leaves out.

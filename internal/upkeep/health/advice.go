@@ -14,6 +14,9 @@ import (
 // advice says what an operator should do about the cause of a verdict.
 func advice(cause Cause, f *Facts) string {
 	const investigate = "check the disks and the network of the members, and read their logs"
+	if voteless := f.voteless(cause); len(voteless) > 0 {
+		return forVoteless(voteless, f.absentVoters())
+	}
 	switch cause {
 	case CauseStopped:
 		return f.absent(&Peer{ID: f.ID, Addr: f.Addr}).whenStopped(f.Stopped, "restore a backup")
@@ -121,6 +124,19 @@ func (f *Facts) absentVoters() (out []absent) {
 		}
 	}
 	return out
+}
+
+// voteless returns the voters that run but may not vote, if that explains the lack of a leader.
+func (f *Facts) voteless(cause Cause) (ids []string) {
+	if f.Leader.ID != "" || (cause != CauseNoLeader && cause != CauseNoQuorum) {
+		return nil
+	}
+	for _, p := range f.Members {
+		if p.Voter && (p.Voteless || (p.ID == f.ID && !f.MayVote && cause == CauseNoLeader)) {
+			ids = append(ids, p.ID)
+		}
+	}
+	return ids
 }
 
 func forDamage(f *Facts) string {

@@ -74,7 +74,7 @@ func TopicOf(v Verdict, f *Facts) Topic {
 		return TopicDisk
 	case v.Cause == CauseMember && strings.HasPrefix(v.Reason, f.Leader.Problem.Text) && f.Leader.Problem.aboutRoom():
 		return TopicDamage
-	case v.Cause == CauseNoQuorum:
+	case v.Cause == CauseNoQuorum, len(f.voteless(v.Cause)) > 0:
 		return topicOfOutage(f.absentVoters())
 	case v.Cause == CauseMember && t == TopicOther:
 		for i := range f.Members {
