@@ -112,6 +112,9 @@ func (db *DB) leaseState(ctx context.Context, name string, id LeaseID, keepAlive
 	if err == nil {
 		err = db.calls.Check(ctx)
 	}
+	if err == nil {
+		err = db.awaitMajority(ctx)
+	}
 	if err == nil && keepAlive { // a holder of a lock must not go on beside that of another cluster
 		err = db.group.CheckRivals(ctx)
 	}

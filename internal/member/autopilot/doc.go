@@ -37,6 +37,6 @@
 // The leader describes all members in a [Table], with one [Row] each. [NextChange] returns the one
 // promotion, demotion or removal to make next (leader.go), and prefers voters in different zones
 // (zones.go). From the same table, rollout.go decides when a new replica is ready, and when a
-// stopping one may exit. names.go decides whether a replica at an unknown address belongs to this
+// stopping one may exit, and yield.go what happens to a vote without a successor. names.go decides whether a replica at an unknown address belongs to this
 // environment.
 package autopilot

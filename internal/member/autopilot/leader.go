@@ -13,6 +13,10 @@ type Row struct {
 	ToBeVoter          bool   // it was added as a voter, and is promoted as soon as it has caught up
 	Replaces           string // for a spare, the ID of the voter that it is recorded to replace
 
+	Registered bool // the cluster has recorded a start of its data directory, so it may vote
+	Unproven   bool // it has not confirmed an entry to this leader yet, so it may have ended unnoticed
+	Expected   bool // it could succeed this stopping member, and may be restarting if it is down
+
 	Unready  string // why it may not be promoted to a voter, or ""
 	Healthy  bool   // its data is not damaged, and its disk has free space
 	Stopping bool   // it has announced that it is shutting down

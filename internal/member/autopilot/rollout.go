@@ -119,7 +119,7 @@ const (
 
 func (d ShutdownDelay) String() string {
 	return [...]string{"it may go", "it has not been demoted yet", "no spare has taken over its vote, although one is running",
-		"no successor has taken over its vote, so the members that remain have no quorum"}[d]
+		"no successor has taken over its vote, so the members that remain are too few to serve calls"}[d]
 }
 
 // ShutdownDelayOf returns why the stopping member id should keep running, or NoDelay. diskless is
@@ -132,13 +132,15 @@ func ShutdownDelayOf(t Table, want int, id string, diskless bool) ShutdownDelay 
 	voters := t.voters()
 	stays := func(r Row) bool { return r.ID != id && !r.Stopping && !r.Gone }
 	_, votes := voters.find(id)
-	switch answering := t.filter(func(r Row) bool { return stays(r) && !r.Failing }); {
+	answering := t.filter(func(r Row) bool { return stays(r) && !r.Failing })
+	survives := len(answering) > 0 || slices.ContainsFunc(t, func(r Row) bool { return r.Expected })
+	switch {
 	case !votes || want == 0:
 	case len(voters) > want:
 		return AwaitDemotion
 	case slices.ContainsFunc(t, func(r Row) bool { return r.Spare && r.Healthy && stays(r) }):
 		return AwaitSpare
-	case diskless && len(answering) > 0 && len(answering.filter(func(r Row) bool { return r.Voter && !r.DiskFull })) <= len(voters)/2:
+	case diskless && survives && len(answering.filter(func(r Row) bool { return r.Voter && !r.DiskFull && !r.Unproven })) <= len(voters)/2:
 		return KeepQuorum
 	}
 	return NoDelay

@@ -81,12 +81,15 @@ type Standing struct {
 	Suspected   bool      // a peer has rejected its data directory, so it must poll the others
 	Doubt, Out  error     // the rejections that have put it into the states Suspect and Rejected
 	Stopping    bool
-	Foreign     error // set if another cluster runs under the same DNS name or in the same list
+	LastVoters  []kv.Member // the voters when the member began to stop
+	Foreign     error       // set if another cluster runs under the same DNS name or in the same list
 	SplitBrain  SplitBrainStatus
 
 	// Restored is true if the cluster was restored from an archive, and has not had the desired
 	// number of voters yet. HadAllVoters is true once a new cluster has had that number.
 	Restored, HadAllVoters bool
+	// FewVoters is true if demotions have left the cluster without a majority of Settings.Voters.
+	FewVoters bool
 
 	Gate           ReadinessGate
 	NotReadyReason string // why the readiness gate was closed at its latest check

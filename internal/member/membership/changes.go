@@ -113,6 +113,8 @@ func (m *members) step(ctx context.Context, req *peerpb.ChangeRequest, condition
 		return m.remove(ctx, table, req.GetId(), true)
 	case peerpb.ChangeKind_CHANGE_LEAVE:
 		return table, m.leave(table, req)
+	case peerpb.ChangeKind_CHANGE_YIELD:
+		return m.yield(ctx, table, req.GetId())
 	case peerpb.ChangeKind_CHANGE_TRANSFER:
 		return table, m.transfer(ctx, table, req.GetId())
 	case peerpb.ChangeKind_CHANGE_UPGRADE:
@@ -211,6 +213,9 @@ func (m *members) add(ctx context.Context, table kv.Membership, id, addr string,
 	} else if listed {
 		return table, nil
 	}
+	if err := m.g.welcome(id); err != nil {
+		return table, m.not(err)
+	}
 	if err := m.admit(ctx, id, incarnation, true, as); err != nil {
 		return table, err
 	}
@@ -284,11 +289,16 @@ func (m *members) promote(ctx context.Context, table kv.Membership, id string) (
 	if why != "" {
 		return table, notYet{fmt.Sprintf("%s cannot become a voter yet: %s", id, why)}
 	}
-	if err := m.keepsQuorum(ctx, table, id, ""); err != nil {
+	return m.giveVote(ctx, table, x)
+}
+
+// giveVote turns a non-voter into a voter, if the cluster then has a quorum.
+func (m *members) giveVote(ctx context.Context, table kv.Membership, x kv.Member) (kv.Membership, error) {
+	if err := m.keepsQuorum(ctx, table, x.ID, ""); err != nil {
 		return table, err
 	}
 	return m.propose(ctx, func(r *raft.Raft) raft.IndexFuture {
-		return r.AddVoter(raft.ServerID(id), raft.ServerAddress(x.Addr), table.Index, consensus.EnqueueTimeout)
+		return r.AddVoter(raft.ServerID(x.ID), raft.ServerAddress(x.Addr), table.Index, consensus.EnqueueTimeout)
 	})
 }
 

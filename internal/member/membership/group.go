@@ -81,10 +81,15 @@ type Group struct {
 	members     *members
 	environment *environment
 	gate        *gate
+	departure   departure
 	flush       *wait.Chore   // makes the table of members in the state durable
 	stir        chan struct{} // wakes the promoter
 
 	formatDueSince func() time.Time // returns when FormatDue first held
+	leavingSince   func() time.Time // returns when this member first asked to leave
+
+	applied   kv.Membership // the members before the next change; only Configured uses it
+	markedFew bool          // the directory has the mark FewVoters; only flushMembers uses it
 
 	hasAddressFile atomic.Bool // the directory may have the file; see addresses.go
 
@@ -100,7 +105,9 @@ func New(cfg Config) *Group {
 	g := &Group{cfg: cfg, settings: cfg.settings(), peers: tracker.New(cfg.Logger, cfg.ElectionTimeout, cfg.Busy), flush: wait.NewChore(), stir: make(chan struct{}, 1)}
 	g.members, g.environment, g.gate = newMembers(g), newEnvironment(&cfg, g), &gate{g: g}
 	g.formatDueSince = sync.OnceValue(time.Now)
+	g.leavingSince = sync.OnceValue(time.Now)
 	g.standing.now.Store(firstStanding(&cfg))
+	g.loadFewVoters()
 	g.loadAddresses()
 	g.introduce()
 	return g
@@ -190,6 +197,8 @@ func (g *Group) Configured() (kv.Membership, error) {
 	if err != nil {
 		return table, err
 	}
+	g.setFewVoters(place.HasFewVoters(g.standing.get().FewVoters, g.applied, table, g.cfg.Voters))
+	g.applied = kv.Membership{Members: slices.Clone(table.Members)}
 	old := g.table.Swap(&kv.Membership{Index: table.Index, Members: slices.Clone(table.Members)})
 	g.peers.Keep(table.Members, func(id string) bool {
 		if old == nil {

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -42,12 +43,19 @@ func (h *Handler) ReadIndex(ctx context.Context, from transport.Identity, confir
 	if err := h.leads(); err != nil {
 		return 0, 0, err
 	}
+	// A member that has just yielded its vote must learn that this leader has its writes.
+	if err := h.CheckMajority(); err != nil && !h.peers.Get(from.From).Stopping {
+		return 0, 0, wrap(kv.OutcomeNotDone, err)
+	}
 	return h.cfg.Node.ReadIndexFor(ctx, from.From, confirmed)
 }
 
 // CheckAppend sees a leader's append before raft does.
 func (h *Handler) CheckAppend(ctx context.Context, req *raft.AppendEntriesRequest) error {
-	return h.cfg.Node.CheckAppend(ctx, req)
+	if err := h.cfg.Node.CheckAppend(ctx, req); err != nil {
+		return err
+	}
+	return h.welcomeAll(req.Entries)
 }
 
 // CheckSnapshot sees a leader's snapshot before raft does.
@@ -70,6 +78,9 @@ func (h *Handler) Forward(ctx context.Context, from transport.Identity, raw []by
 			return nil, 0, wrap(kv.OutcomeNotDone, fmt.Errorf("%w: the restored cluster has too few voters", kv.ErrNoLeader))
 		}
 	}
+	if err := h.CheckMajority(); err != nil && !bytes.HasPrefix(raw, command.NoSession[:]) {
+		return nil, 0, wrap(kv.OutcomeNotDone, err)
+	}
 	a := h.cfg.Node.Submit(ctx, raw)
 	if errors.Is(a.Err, kv.ErrClosed) && h.cfg.Node.Sealed() { // the sender would take this member for unreachable
 		return nil, 0, wrap(kv.OutcomeOf(a.Err), fmt.Errorf("%w: the last leader is stopping", kv.ErrNoLeader))
@@ -87,6 +98,9 @@ func (h *Handler) Leases(ctx context.Context, req *peerpb.LeasesRequest) (*peerp
 	}
 	if h.cfg.Node.Sealed() { // the archive would lack a keep-alive
 		return nil, &kv.Error{Outcome: kv.OutcomeNotDone, Err: kv.ErrNoLeader}
+	}
+	if err := h.CheckMajority(); err != nil {
+		return nil, wrap(kv.OutcomeNotDone, err)
 	}
 	return h.leases.Serve(ctx, req)
 }

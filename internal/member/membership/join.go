@@ -127,6 +127,7 @@ func (s *discovery) adopt(from transport.Identity, resp *peerpb.JoinResponse) er
 
 func (s *discovery) joined(from transport.Identity, resp *peerpb.JoinResponse) {
 	g := s.g
+	g.setFewVoters(resp.GetFewVoters()) // a snapshot does not show the demotions
 	g.hasAddressFile.Store(true)
 	g.trustAddresses(membersOf(resp.GetMembers()))
 	g.introduce() // lets the members in, so their addresses must be known

@@ -21,7 +21,7 @@ import (
 // This file hands over the vote of a member that shuts down. See autopilot.ShutdownDelayOf.
 
 // ErrNoSuccessor is described by replkv.ErrNoSuccessor.
-var ErrNoSuccessor = errors.New("the member has stopped with its vote")
+var ErrNoSuccessor = errors.New("the member has stopped without a successor")
 
 // keepQuorumFor is how long a member without a deadline keeps the quorum. It fits into Kubernetes'
 // grace period.
@@ -30,7 +30,13 @@ const keepQuorumFor = 25 * time.Second
 // Stop makes this member say that it is stopping. It tells all members, because any of them may
 // lead next.
 func (g *Group) Stop() {
-	g.standing.change(func(s *autopilot.Standing) { s.Stopping = true })
+	voters := slices.DeleteFunc(g.Members(), func(m kv.Member) bool { return m.Nonvoter })
+	g.standing.change(func(s *autopilot.Standing) {
+		if !s.Stopping {
+			s.Stopping = true
+			s.LastVoters = voters
+		}
+	})
 	if !g.manages() {
 		return
 	}
@@ -69,14 +75,15 @@ func (m *members) leave(table kv.Membership, req *peerpb.ChangeRequest) error {
 
 // Leave hands this member's vote to a spare, if there is one. It must follow Stop. It gives up if
 // there is no leader for a while, and early enough before the end of ctx for a transfer of
-// leadership. It returns ErrNoSuccessor if the vote should have moved and has not.
+// leadership. It returns ErrNoSuccessor if the vote should have moved and has not. A member without
+// a disk then yields its vote, if the others need that. Depart must follow a result of nil.
 func (g *Group) Leave(ctx context.Context) error {
 	if !g.manages() || g.standing.get().Out != nil {
 		return nil
 	}
 	table, _ := g.Table()
 	leader, _, _ := g.cfg.Node.Leader()
-	noSpare := table.Voters() == len(table.Members) && len(table.Members) <= g.cfg.Voters
+	noSpare := table.Voters() == len(table.Members) && len(table.Members) <= g.cfg.Voters && g.newcomer() == ""
 	if leader == "" && noSpare && (!g.settings.Restores || g.shutdownDelayNow(ctx, false) != autopilot.KeepQuorum) {
 		return nil
 	}
@@ -85,7 +92,11 @@ func (g *Group) Leave(ctx context.Context) error {
 		return nil
 	}
 	// The leader's last word may be out of date, for example if the spare has begun to stop since.
-	if duty := g.shutdownDelayNow(ctx, held); duty == autopilot.AwaitSpare || duty == autopilot.KeepQuorum {
+	duty := g.shutdownDelayNow(ctx, held)
+	if duty != autopilot.NoDelay && g.settings.Restores && g.mayElect() {
+		g.yield(ctx)
+	}
+	if duty == autopilot.AwaitSpare || duty == autopilot.KeepQuorum {
 		return fmt.Errorf("%w: %v; start it again with its directory", ErrNoSuccessor, duty)
 	}
 	return nil
@@ -103,6 +114,7 @@ func (g *Group) shutdownDelayNow(ctx context.Context, held bool) autopilot.Shutd
 	late := hurried || look.Err() != nil
 	for i := range rows { // only the leader knows who refuses entries, so its objection stands while that is possible
 		rows[i].DiskFull = held && condition.Decode(answers[i]).Grade.NeedsRepair()
+		rows[i].Expected = g.expects(rows[i])
 		if rows[i].Gone && late && g.peers.Get(rows[i].ID).Err == nil { // it had no time to answer
 			rows[i].Gone = false
 			rows[i].DiskFull = true
@@ -119,8 +131,12 @@ func (g *Group) shutdownDelayNow(ctx context.Context, held bool) autopilot.Shutd
 func (g *Group) awaitRelease(ctx context.Context) (held, released bool) {
 	end, limited := ctx.Deadline()
 	if limited {
+		reserve := timeouts.Resign
+		if g.settings.Restores {
+			reserve = timeouts.Yield
+		}
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, end.Add(-min(g.allows(timeouts.Resign), time.Until(end)/2)))
+		ctx, cancel = context.WithDeadline(ctx, end.Add(-min(g.allows(reserve), time.Until(end)/2)))
 		defer cancel()
 	}
 	ctx, alone := context.WithCancel(ctx)
@@ -129,12 +145,14 @@ func (g *Group) awaitRelease(ctx context.Context) (held, released bool) {
 		for wait.Pause(ctx, nil, g.takes(timeouts.PollWaiting)) == nil {
 			if !g.anyStays() {
 				alone()
+			} else if g.cfg.Node.Sealed() && !g.LeadsLast() { // it would refuse the writes of a newcomer
+				_ = g.Resign(ctx) // it fails only if ctx is done
 			}
 		}
 	})
 	req := &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_LEAVE, Id: g.cfg.ID}
 	var farewell autopilot.LeaveAttempts
-	for began := time.Now(); ; wait.Pause(ctx, nil, g.takes(timeouts.PollMemory)) {
+	for began := g.leavingSince(); ; wait.Pause(ctx, nil, g.takes(timeouts.PollMemory)) {
 		patience := g.allows(timeouts.Gone)
 		left := keepQuorumFor - time.Since(began)
 		if req.KeepsQuorum = g.settings.Restores && (limited || left > 0); req.KeepsQuorum && !limited {
@@ -157,9 +175,20 @@ func (g *Group) awaitRelease(ctx context.Context) (held, released bool) {
 	}
 }
 
+// expects reports whether another member is a spare, or has become a voter since Stop, and has run
+// beside this one without saying goodbye. If it has crashed, it comes back with data that keeps the
+// next replicas from restoring. The same holds for an older voter, but that may be dead for good,
+// and would then hold up every stop.
+func (g *Group) expects(r autopilot.Row) bool {
+	s, p := g.standing.get(), g.peers.Get(r.ID)
+	_, voted := kv.Membership{Members: s.LastVoters}.Find(r.ID)
+	return s.Stopping && !voted && (r.Spare || r.Voter) && !p.Contact.IsZero() && !p.Stopping
+}
+
 // anyStays reports whether another member has not said goodbye.
 func (g *Group) anyStays() bool {
-	return slices.ContainsFunc(g.Members(), func(m kv.Member) bool { return m.ID != g.cfg.ID && !g.peers.Get(m.ID).Stopping })
+	stays := func(id string) bool { return id != "" && id != g.cfg.ID && !g.peers.Get(id).Stopping }
+	return stays(g.newcomer()) || slices.ContainsFunc(g.Members(), func(m kv.Member) bool { return stays(m.ID) })
 }
 
 // mayElect reports whether a majority of the voters may be running.

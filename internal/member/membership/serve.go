@@ -79,7 +79,13 @@ func (g *Group) Join(ctx context.Context, from transport.Identity, req *peerpb.J
 		return nil, err
 	}
 	audit.Write(ctx, g.cfg.Logger, audit.Admin, "member admitted", "peer", req.GetId(), "addr", req.GetAddr())
-	return &peerpb.JoinResponse{Cluster: cluster[:], Index: table.Index, Members: message(table), AwaitsVoters: g.lacksVoters() != nil && g.standing.get().Restored}, nil
+	return &peerpb.JoinResponse{
+		Cluster:      cluster[:],
+		Index:        table.Index,
+		Members:      message(table),
+		AwaitsVoters: g.lacksVoters() != nil && g.standing.get().Restored,
+		FewVoters:    g.standing.get().FewVoters,
+	}, nil
 }
 
 // Change serves a membership change that another member has sent to the leader. Callers that have a

@@ -61,6 +61,9 @@ func (g *Group) rows(table kv.Membership) autopilot.Table {
 		r.Stopping = p.Stopping
 		r.Failing = p.Err != nil
 		r.DiskFull = p.Full
+		r.Registered = g.knownStart(m.ID)
+		r.Unproven = p.Matched == 0
+		r.Expected = g.expects(*r)
 		r.Unready = g.members.lacks(m.ID)
 		r.Behind = !p.KeepsUp(now, g.patience())
 		r.Gone = p.Silent(now, g.allows(timeouts.Gone))

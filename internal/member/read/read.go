@@ -35,6 +35,8 @@ type Config struct {
 	Stopped func() error
 	// Failed is told of each error of a read from the disk.
 	Failed func(error)
+	// AwaitMajority waits while this member's voters are too few to confirm a read.
+	AwaitMajority func(context.Context) error
 	// Replaced returns a channel that is closed when the present state has been replaced.
 	Replaced func() <-chan struct{}
 }
@@ -92,11 +94,11 @@ func (r *Reader) barrier(ctx context.Context, o *kv.ReadOptions) error {
 			return err
 		}
 	}
-	switch {
-	case AcceptsAnyAge(o):
+	if AcceptsAnyAge(o) || (o.MaxStaleness > 0 && r.cfg.Node.Fresh(o.MaxStaleness)) {
 		return nil
-	case o.MaxStaleness == 0 && r.cfg.Node.UpToDate(), o.MaxStaleness > 0 && r.cfg.Node.Fresh(o.MaxStaleness):
-		return nil
+	}
+	if err := r.cfg.AwaitMajority(ctx); err != nil || (o.MaxStaleness == 0 && r.cfg.Node.UpToDate()) {
+		return err
 	}
 	return r.cfg.Node.Barrier(ctx, r.cfg.Calls.Limit(ctx))
 }

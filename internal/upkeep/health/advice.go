@@ -33,6 +33,9 @@ func advice(cause Cause, f *Facts) string {
 	case CauseElection:
 		return "wait, because an election takes a few seconds"
 	case CauseNoQuorum:
+		if f.Leader.Problem.Kind == ProblemNoMajority {
+			return "start more replicas, with or without their directories; they join by themselves"
+		}
 		if f.Archive.Restores {
 			return forQuorum(f.absentVoters(), true) + ". Or delete all replicas with their directories: new ones restore from the archive, without the writes that it lacks"
 		}

@@ -45,7 +45,7 @@ func mayRead(v Verdict) bool { return v.State != Unavailable || v.Cause == Cause
 
 // Serving decides what gRPC's health service answers, until ctx is done. It calls set with each
 // change. A member serves once a read has worked and it is not held as a new replica, and from then
-// on while it knows the leader, is not stopping, and has no rival.
+// on while it knows a leader that serves calls, is not stopping, and has no rival.
 func Serving(ctx context.Context, m Member, set func(serving bool)) {
 	defer set(false)
 	for ready, served := false, false; ctx.Err() == nil; {
@@ -60,4 +60,6 @@ func Serving(ctx context.Context, m Member, set func(serving bool)) {
 	}
 }
 
-func takesCalls(f *Facts) bool { return !f.Stopping && f.Rivals == "" }
+func takesCalls(f *Facts) bool {
+	return !f.Stopping && f.Rivals == "" && f.Leader.Problem.Kind != ProblemNoMajority
+}

@@ -1,0 +1,63 @@
+package autopilot
+
+import (
+	"slices"
+
+	"github.com/replkv/replkv/kv"
+)
+
+// This file decides what happens if a voter without a disk must stop, and no successor has come.
+// The members that stay would have no quorum, and their data would keep new replicas from restoring
+// the archive. So the absent voters yield their votes: the leader demotes them while it still has
+// a quorum, and new replicas later join the members that are left.
+//
+// Those members could instead delete their data, and let the next replicas restore. But that needs
+// a complete archive and a restart, and a demotion needs neither. It is an ordinary change of
+// raft's configuration, so a voter that returns cannot take part in a second quorum.
+
+// stays reports whether the member can be relied on once the stopping members are gone.
+func (r Row) stays() bool {
+	return !r.Stopping && !r.Gone && !r.Failing && !r.Unproven && !r.DiskFull
+}
+
+// LosesQuorum reports whether the voters that stay are no majority.
+func (t Table) LosesQuorum() bool {
+	voters := t.voters()
+	return len(voters.filter(Row.stays)) <= len(voters)/2
+}
+
+// NextToYield returns the next change that leaves all votes to members that stay, or zero if there
+// is none. As in NextChange, a leader that is to be demoted first transfers its leadership, so only
+// a leader that stays ever reduces the number of voters.
+func NextToYield(t Table) Change {
+	heirs := t.filter(func(r Row) bool { return r.stays() && r.Healthy && (r.Self || !r.Behind) })
+	leaving := t.voters().filter(func(r Row) bool { return !r.stays() })
+	if len(heirs.voters()) == 0 {
+		// A spare need not have kept up for a while, because there will be no later chance.
+		if i := slices.IndexFunc(heirs, func(r Row) bool { return r.Spare && r.Registered }); i >= 0 {
+			return Change{Kind: PromoteSpare, ID: heirs[i].ID}
+		}
+		return Change{}
+	}
+	if self := leaving.filter(func(r Row) bool { return r.Self }); len(self) > 0 {
+		return Change{Kind: Demote, ID: self[0].ID}
+	}
+	if silent := leaving.filter(func(r Row) bool { return r.Gone || r.Failing || r.Unproven || r.DiskFull }); len(silent) > 0 {
+		leaving = silent // the others are needed to commit these demotions
+	}
+	if len(leaving) == 0 {
+		return Change{}
+	}
+	return Change{Kind: Demote, ID: leaving.voterToDemote().ID}
+}
+
+// HasFewVoters returns Standing.FewVoters after a change of the members. had is its value before,
+// and want is the desired number of voters. A cluster that is still growing, or whose voters an
+// operator has removed, does not count.
+func HasFewVoters(had bool, before, after kv.Membership, want int) bool {
+	demoted := func(m kv.Member) bool {
+		old, listed := before.Find(m.ID)
+		return listed && !old.Nonvoter && m.Nonvoter
+	}
+	return after.Voters() <= want/2 && (had || slices.ContainsFunc(after.Members, demoted))
+}

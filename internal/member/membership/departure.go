@@ -1,0 +1,93 @@
+package membership
+
+import (
+	"fmt"
+	"sync"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/kv"
+)
+
+// This file keeps a member from joining a cluster whose voters are about to vanish.
+//
+// A voter without a disk may run for a long time after Leave has returned, for its last upload. A
+// newcomer is welcome during that time, because it may get the last copy of some writes, but it
+// needs this member's vote. So either the voter learns of the newcomer before it departs, and calls
+// Leave again, or it refuses the entry that adds the newcomer. A majority of the voters must store
+// that entry, so each newcomer has a majority that waits for it.
+
+// departure orders the arrival of newcomers and the end of a stopping member.
+type departure struct {
+	mu       sync.Mutex // guards the fields below
+	newcomer string     // the latest one since Stop, or ""
+	pending  bool       // Depart has not reported it yet
+	departed bool
+}
+
+// Depart follows Leave. It returns false if Leave must be called again, because a member has joined.
+func (g *Group) Depart() bool {
+	d := &g.departure
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.departed = !d.pending
+	d.pending = false
+	return d.departed
+}
+
+// newcomer returns the latest member that has joined since Stop, or "". raft's configuration may
+// not have it yet.
+func (g *Group) newcomer() string {
+	d := &g.departure
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.newcomer
+}
+
+func (g *Group) mindsNewcomers() bool { return g.settings.Restores && g.Stopping() }
+
+// welcome must succeed before this member stores the entry that adds a newcomer.
+func (g *Group) welcome(id string) error {
+	if !g.mindsNewcomers() {
+		return nil
+	}
+	others := g.anyStays() // the newcomer can rely on those, and this member must keep following them
+	d := &g.departure
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.departed && !others {
+		return fmt.Errorf("%w: all members are stopping, so %s cannot join", kv.ErrUnsafeChange, id)
+	}
+	d.newcomer = id
+	d.pending = !d.departed
+	return nil
+}
+
+// welcomeAll calls welcome for each member that the leader's entries add.
+func (g *Group) welcomeAll(entries []*raft.Log) error {
+	if !g.mindsNewcomers() {
+		return nil
+	}
+	known := kv.Membership{Members: g.Members()}
+	for _, entry := range entries {
+		if entry.Type != raft.LogConfiguration {
+			continue
+		}
+		c, err := datadir.DecodeConfiguration(entry.Data)
+		if err != nil {
+			return err
+		}
+		members := datadir.Members(c)
+		for _, m := range members {
+			if _, listed := known.Find(m.ID); listed {
+				continue
+			}
+			if err := g.welcome(m.ID); err != nil {
+				return err
+			}
+		}
+		known.Members = members
+	}
+	return nil
+}

@@ -1,0 +1,236 @@
+package cluster_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/testkit/cluster"
+	"github.com/replkv/replkv/internal/testkit/membucket"
+	"github.com/replkv/replkv/internal/testkit/sweep"
+)
+
+// These tests stop voters without disks, whose successors come late or one at a time.
+
+// withVoters is like diskless, for n replicas that find each other by a name.
+func withVoters(t *testing.T, n int, test func(t *testing.T, c *Cluster, b *membucket.Bucket)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		b := &membucket.Bucket{}
+		c := assemble(t, n, patient(time.Second), WithConfig(func(_ int, cfg *replkv.Config) {
+			cfg.Archive = archive.Config{Bucket: b, RestoreEmpty: true}
+			cfg.SnapshotLogBytes = 8 << 10
+		}))
+		c.in.Registry = new(cluster.Registry)
+		for i := range n {
+			c.in.Registry.List(c.in.At(i).Addr, true)
+		}
+		for i := range n {
+			c.Restart(i)
+		}
+		c.WaitReady()
+		c.writes(0, "first")
+		c.archived()
+		test(t, c, b)
+	})
+}
+
+// deleteReplicas begins to stop members for good. The result waits for them, and returns their errors.
+func (c *Cluster) deleteReplicas(members ...int) (await func() error) {
+	errs := make([]error, len(members))
+	var stops sync.WaitGroup
+	for n, i := range members {
+		stops.Go(func() { errs[n] = c.in.Stop(i) })
+	}
+	return func() error {
+		stops.Wait()
+		for _, i := range members {
+			c.in.Registry.List(c.in.At(i).Addr, false)
+			c.in.At(i).Out = true
+		}
+		return errors.Join(errs...)
+	}
+}
+
+func refuseUploads(b *membucket.Bucket, d time.Duration) {
+	end := time.Now().Add(d)
+	b.SetFaults(func(verb, _ string) membucket.Fault {
+		if verb == "put" && time.Now().Before(end) {
+			return membucket.Fail
+		}
+		return membucket.None
+	})
+}
+
+// servesNoCalls checks that member i acts like one without a quorum.
+func (c *Cluster) servesNoCalls(i int, lease replkv.LeaseID) {
+	c.t.Helper()
+	c.says(i, "voters have stopped without successors")
+	db, ctx := c.DB(i), c.t.Context()
+	if h := db.Status().Health; h.State != replkv.Unavailable || h.Cause != replkv.CauseNoQuorum || c.passesReadyz(i) {
+		c.t.Errorf("member %d is ready or %v, with the cause %q", i, h, h.Cause)
+	}
+	_, writeErr := db.Set(ctx, "refused", nil)
+	_, readErr := db.Get(ctx, "first")
+	_, leaseErr := db.KeepAliveOnce(ctx, lease)
+	for call, err := range map[string]error{"Set": writeErr, "Get": readErr, "KeepAlive": leaseErr} {
+		if !errors.Is(err, replkv.ErrNoLeader) && !errors.Is(err, context.DeadlineExceeded) {
+			c.t.Errorf("%s through member %d: %v, want it to wait in vain", call, i, err)
+		}
+	}
+	if _, err := db.Get(ctx, "first", replkv.Local()); err != nil {
+		c.t.Errorf("a local read through member %d: %v", i, err)
+	}
+}
+
+func (c *Cluster) grantsForAnHour(i int) replkv.LeaseID {
+	c.t.Helper()
+	lease, err := c.DB(i).Grant(c.t.Context(), time.Hour)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return lease
+}
+
+func TestNewcomerWhileAllVotersStop(t *testing.T) {
+	const never = time.Hour
+	for name, test := range map[string]struct {
+		voters         int
+		outage         time.Duration // of the bucket, from the stop on
+		first, others  time.Duration // when the new replicas start; never means after the stop
+		heavy, orderly bool          // orderly: each Shutdown returns nil
+	}{
+		"the others follow":                {voters: 3, outage: time.Second, first: 500 * time.Millisecond, others: 8 * time.Second, orderly: true},
+		"the others are late":              {voters: 3, outage: 6 * time.Second, first: 2 * time.Second, others: never},
+		"the archive lacks a write":        {voters: 3, outage: time.Minute, first: 2 * time.Second, others: never, heavy: true},
+		"it has no time to become a voter": {voters: 3, outage: time.Minute, first: 28500 * time.Millisecond, others: never, heavy: true},
+		"five voters":                      {voters: 5, outage: time.Second, first: 500 * time.Millisecond, others: never, heavy: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if test.heavy {
+				sweep.Heavy(t)
+			}
+			withVoters(t, test.voters, func(t *testing.T, c *Cluster, b *membucket.Bucket) {
+				var old, fresh []int
+				for i := range test.voters {
+					old, fresh = append(old, i), append(fresh, c.in.Add())
+				}
+				lineage := c.DB(0).Status().Lineage
+				refuseUploads(b, test.outage)
+				c.writes(0, "last")
+				await := c.deleteReplicas(old...)
+				time.Sleep(test.first)
+				c.deploy(fresh[0])
+				if test.others == never {
+					_ = await() // the next call returns the same errors
+				} else {
+					time.Sleep(test.others - test.first)
+					c.writes(fresh[0], "meanwhile")
+				}
+				for _, i := range fresh[1:] {
+					c.deploy(i)
+				}
+				if err := await(); test.orderly && err != nil || !test.orderly && !errors.Is(err, replkv.ErrNoSuccessor) {
+					t.Errorf("Shutdown: %v", err)
+				}
+				b.SetFaults(nil)
+				for _, i := range fresh {
+					c.within(i, replkv.Healthy, "")
+				}
+				if c.finds(fresh[1], "first", "last"); c.DB(fresh[1]).Status().Lineage != lineage {
+					t.Error("the new replicas have restored the archive, and have not taken over")
+				}
+			})
+		})
+	}
+}
+
+func TestNewcomerCrashesWhileAllVotersStop(t *testing.T) {
+	withVoters(t, 3, func(t *testing.T, c *Cluster, b *membucket.Bucket) {
+		fresh := []int{c.in.Add(), c.in.Add(), c.in.Add()}
+		refuseUploads(b, time.Second)
+		c.writes(0, "last")
+		await := c.deleteReplicas(0, 1, 2)
+		time.Sleep(100 * time.Millisecond)
+		c.finds(c.deploy(fresh[0]), "last")
+		c.Crash(fresh[0])
+		time.Sleep(15 * time.Second)
+		for _, i := range fresh {
+			c.deploy(i)
+		}
+		if err := await(); err != nil {
+			t.Error(err)
+		}
+		c.within(fresh[0], replkv.Healthy, "")
+	})
+}
+
+func TestLastVoterServesNoCalls(t *testing.T) {
+	withVoters(t, 3, func(t *testing.T, c *Cluster, _ *membucket.Bucket) {
+		lease := c.grantsForAnHour(0)
+		c.Lead(1)
+		c.Stop(2)
+		if err := c.in.Stop(1); !errors.Is(err, replkv.ErrNoSuccessor) || c.seats(0) != "m0 (m1) (m2)" {
+			t.Fatalf("Shutdown has left the members %s, and returned %v", c.seats(0), err)
+		}
+		c.servesNoCalls(0, lease)
+		c.Crash(0)
+		c.Restart(0)
+		c.servesNoCalls(0, lease)
+
+		c.Restart(1) // two of three are enough, as they were before the demotions
+		c.writes(0, "later")
+		if _, err := c.DB(1).Get(t.Context(), "refused"); !errors.Is(err, replkv.ErrNotFound) {
+			t.Errorf("the write that was refused: %v", err)
+		}
+		c.Restart(2)
+		c.settles(0, "m0 m1 m2")
+	})
+}
+
+// Any of the remaining voters may lead, also one that has joined since.
+func TestTwoOfFiveVotersServeNoCalls(t *testing.T) {
+	sweep.Heavy(t)
+	withVoters(t, 5, func(t *testing.T, c *Cluster, _ *membucket.Bucket) {
+		lease := c.grantsForAnHour(0)
+		if err := c.deleteReplicas(2, 3, 4)(); !errors.Is(err, replkv.ErrNoSuccessor) {
+			t.Fatalf("Shutdown: %v", err)
+		}
+		for _, leader := range []string{"m0", "m1"} {
+			if err := c.DB(0).TransferLeadership(t.Context(), leader); err != nil {
+				t.Fatal(err)
+			}
+			c.servesNoCalls(0, lease)
+			c.servesNoCalls(1, lease)
+		}
+		c.writes(c.deploy(c.in.Add()), "later")
+		c.deploy(c.in.Add())
+		c.within(c.deploy(c.in.Add()), replkv.Healthy, "")
+	})
+}
+
+func TestLoweringVotersRefusesNoCalls(t *testing.T) {
+	sweep.Heavy(t)
+	withVoters(t, 3, func(t *testing.T, c *Cluster, _ *membucket.Bucket) {
+		configure := c.config
+		c.config = func(i int, cfg *replkv.Config) {
+			configure(i, cfg)
+			cfg.Voters = 1
+		}
+		c.Stop(0)
+		c.Restart(0)
+		c.WaitReady()
+		c.Lead(0)
+		c.wait("the demotions", func() bool { return strings.Count(c.seats(1), "(") == 2 })
+		for i := range 3 {
+			c.writes(i, "k")
+			c.finds(i, "k")
+		}
+	})
+}
