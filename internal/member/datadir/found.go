@@ -172,6 +172,11 @@ func (c *Config) found(f fill) (info store.StreamInfo, err error) {
 
 // beginFounding checks that the directory is empty, and marks it as incomplete.
 func (c *Config) beginFounding() error {
+	if owner, _ := ReadOwner(c.FS, c.Dir); owner.Abandoned { // an unreadable identity is refused below, like any other file
+		if err := c.clearAbandoned(); err != nil {
+			return err
+		}
+	}
 	names, err := c.FS.List(c.Dir)
 	if err != nil {
 		return err

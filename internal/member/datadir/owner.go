@@ -16,6 +16,8 @@ type Owner struct {
 	// Begun is true once the member has founded or joined its cluster. Config.First no longer
 	// matters then.
 	Begun bool
+	// Abandoned is true if the next Open or restore empties the directory. See Dir.Abandon.
+	Abandoned bool
 }
 
 // ReadOwner reads the identity in dir, without locking it. If there is none, the error wraps
@@ -30,7 +32,7 @@ func ReadOwner(fs disk.FS, dir string) (Owner, error) {
 	if err != nil {
 		return Owner{}, fmt.Errorf("%s: %w", name, err)
 	}
-	return Owner{ID: d.id, Cluster: d.cluster, TokenHash: d.token, Begun: d.begun}, nil
+	return Owner{ID: d.id, Cluster: d.cluster, TokenHash: d.token, Begun: d.begun, Abandoned: d.refused == abandoned}, nil
 }
 
 // IsMemberFile reports whether a file of this name shows that a member has used a directory, or
