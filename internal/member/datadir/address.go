@@ -1,8 +1,6 @@
 package datadir
 
 import (
-	"errors"
-	iofs "io/fs"
 	"slices"
 
 	"github.com/hashicorp/raft"
@@ -11,9 +9,9 @@ import (
 )
 
 // IsNew reports whether the directory does not belong to a member yet.
-func (c Config) IsNew() bool {
-	_, err := c.FS.Stat(c.path(identityName))
-	return errors.Is(err, iofs.ErrNotExist)
+func (c Config) IsNew() (bool, error) {
+	owned, err := c.exists(c.path(identityName))
+	return !owned && err == nil, err
 }
 
 // OwnerID returns the ID of the member that a directory belongs to, or "" if it cannot tell.
