@@ -29,6 +29,7 @@ import (
 	"io"
 	"log/slog"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -170,7 +171,8 @@ type Dir struct {
 
 	durableAtOpen uint64 // the index of the state when it was opened
 
-	prepared Rebuilt // by the latest Prepare
+	prepared Rebuilt  // by the latest Prepare
+	notes    sync.Map // see notes.go
 
 	// See condition.go.
 	outvoted, hasDiffered, earlierDamage atomic.Bool
@@ -226,8 +228,9 @@ func (d *Dir) open() (err error) {
 		return err
 	}
 	d.readScrubRecord()
-	_, err = c.FS.Stat(c.path(summaryName))
-	d.hasSummary = err == nil
+	if err = d.loadNotes(); err != nil {
+		return err
+	}
 	if d.State, err = store.Open(c.path(stateName), d.stateOptions()); err != nil {
 		d.State, err = d.placeholder(err)
 	}

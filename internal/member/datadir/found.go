@@ -102,22 +102,15 @@ func (c *Config) recordOrigin(r Rebuilt, first []kv.Member) error {
 }
 
 // Origin returns the description of the point in an archive from which the directory was restored, or nil.
-func (d *Dir) Origin() []byte { return d.readSmall(originName) }
+func (d *Dir) Origin() []byte { return d.note(originName) }
 
 // ArchiveMemo returns what SetArchiveMemo has stored, or nil.
-func (d *Dir) ArchiveMemo() []byte { return d.readSmall(memoName) }
+func (d *Dir) ArchiveMemo() []byte { return d.note(memoName) }
 
 // SetArchiveMemo stores what the member remembers of its archive.
 func (d *Dir) SetArchiveMemo(b []byte) error {
+	d.notes.Store(memoName, b)
 	return disk.WriteFile(d.cfg.FS, d.cfg.path(memoName), b)
-}
-
-func (d *Dir) readSmall(name string) []byte {
-	b, err := disk.ReadFile(d.cfg.FS, d.cfg.path(name), maxIdentityBytes)
-	if err != nil {
-		return nil
-	}
-	return b
 }
 
 // OpenState opens only the state of a directory that Restore or Rebuild has just created.

@@ -17,15 +17,17 @@ const (
 // Marked reports whether the directory has a mark. Without a cluster it has none, because joining
 // was interrupted.
 func (d *Dir) Marked(m Mark) bool {
-	_, err := d.cfg.FS.Stat(d.cfg.path(string(m)))
-	return err == nil && d.Identity.Cluster() != [16]byte{}
+	_, set := d.notes.Load(string(m))
+	return set && d.Identity.Cluster() != [16]byte{}
 }
 
 // SetMark adds or removes a mark.
 func (d *Dir) SetMark(m Mark, set bool) error {
 	if set {
+		d.notes.Store(string(m), nil)
 		return disk.Mark(d.cfg.FS, d.cfg.path(string(m)))
 	}
+	d.notes.Delete(string(m))
 	return d.cfg.remove(string(m))
 }
 

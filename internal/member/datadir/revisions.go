@@ -66,7 +66,7 @@ func (d *Dir) FirstRevision(founded store.State, now time.Time) kv.Revision {
 	if began := (Reach{kv.Revision(min(c.FirstRevision, command.MaxFirstRevision)), int64(min(c.FirstProposed, 1<<62))}); now.UnixMilli()-began.Millis < longestAge.Milliseconds() {
 		first = max(first, began.Founded().At(now).Revision)
 	}
-	if r := new(Reach); json.Unmarshal(d.readSmall(reachName), r) == nil {
+	if r := new(Reach); json.Unmarshal(d.note(reachName), r) == nil {
 		first = max(first, r.At(now).Revision)
 	}
 	return first

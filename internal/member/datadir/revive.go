@@ -21,7 +21,7 @@ func (d *Dir) Prepare(build Build) (*store.Store, error) {
 	}
 	r, err := build(c.path(freshName), c.freshOptions())
 	if err == nil {
-		err = c.recordReach(r)
+		err = errors.Join(c.recordReach(r), d.loadNote(reachName))
 	}
 	if err == nil {
 		d.prepared = r
@@ -56,7 +56,7 @@ func (d *Dir) FoundRestored(self kv.Member, fresh *store.Store, install func(*st
 	if err != nil {
 		return err
 	}
-	if err := d.cfg.recordOrigin(d.prepared, []kv.Member{self}); err != nil {
+	if err := errors.Join(d.cfg.recordOrigin(d.prepared, []kv.Member{self}), d.loadNote(originName)); err != nil {
 		return err
 	}
 	if err := install(fresh); err != nil {
