@@ -43,7 +43,8 @@ import (
 //   - If Open fails to flush, Pebble retries forever (open.go:536). If Open fails after tables have
 //     been created, Pebble closes files that its goroutines are still using for compactions or
 //     statistics, which causes a panic (file_cache.go:517). Therefore, once the first table exists,
-//     all write errors are passed to fatal until the opened function is called.
+//     all write errors are passed to fatal until the opened function is called. So is an error of
+//     the listing that follows these writes (open.go:609).
 //
 //   - If Pebble cannot finish a blob file, it closes the file twice, which causes a panic
 //     (sstable/blob/blob.go:313). All errors that occur while writing these files are therefore
@@ -84,6 +85,7 @@ type forEngine struct {
 	failed  <-chan struct{}
 	fatal   func(error)
 	tables  atomic.Bool // at least one table exists
+	written atomic.Bool // Pebble has begun to create files
 	opened  atomic.Bool
 	damaged atomic.Bool
 	closing atomic.Bool
@@ -130,6 +132,14 @@ func (e *forEngine) haltIfFailed() {
 	}
 }
 
+func (e *forEngine) List(dir string) ([]string, error) {
+	names, err := e.FS.List(dir)
+	if e.written.Load() { // until then no compaction runs, and Open can fail and unlock the directory
+		err = e.check(dir, err)
+	}
+	return names, err
+}
+
 func (e *forEngine) Remove(name string) error {
 	e.haltIfFailed()
 	return e.FS.Remove(name)
@@ -140,6 +150,7 @@ func (e *forEngine) Create(name string, c vfs.DiskWriteCategory) (vfs.File, erro
 	if !e.owns(name) {
 		return e.createCopy(name, c)
 	}
+	e.written.Store(true)
 	base := e.PathBase(name)
 	if isTable(base) {
 		e.tables.Store(true)
