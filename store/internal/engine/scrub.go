@@ -3,6 +3,7 @@ package engine
 import (
 	"errors"
 	"fmt"
+	iofs "io/fs"
 	"maps"
 	"slices"
 	"strings"
@@ -72,7 +73,10 @@ func (e *Engine) scrubFile(fs disk.FS, name string) error {
 // Pebble would begin a new database there, and delete the tables.
 func checkMarker(fs disk.FS, dir string) error {
 	const marker = "marker.manifest."
-	names, _ := fs.List(dir) // a new database has no directory yet
+	names, err := fs.List(dir)
+	if err != nil && !errors.Is(err, iofs.ErrNotExist) { // a new database has no directory yet
+		return err
+	}
 	if slices.ContainsFunc(names, func(n string) bool { return strings.HasSuffix(n, ".sst") }) &&
 		!slices.ContainsFunc(names, func(n string) bool { return strings.HasPrefix(n, marker) }) {
 		return fmt.Errorf("%w: the file %s* is missing; put it back, or restore a backup", kv.ErrCorrupt, fs.PathJoin(dir, marker))
