@@ -2,7 +2,9 @@ package offsite
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"io/fs"
 	"net/http"
 
 	"github.com/minio/minio-go/v7"
@@ -12,6 +14,8 @@ import (
 func (b *s3Bucket) explain(err error) error {
 	resp := minio.ToErrorResponse(err)
 	switch {
+	case errors.Is(err, fs.ErrNotExist): // a local file is missing, but the store would take it for an object or the bucket
+		return errors.New(err.Error())
 	case resp.Code == "":
 		return err
 	case wrongRegion(resp):
