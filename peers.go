@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
+	"syscall"
 
 	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/internal/base/peerlist"
@@ -74,11 +76,12 @@ func (c *Config) useVoters() (err error) {
 	case c.Addr == "" && c.Dial != nil && c.edges().Names == nil:
 		return bad("with Dial, the store looks up no names, so Voters needs an Addr")
 	}
+	if err := c.takeOwnersID(); err != nil {
+		return err
+	}
 	if c.ID == "" {
-		if c.ID = datadir.OwnerID(c.edges().FS, c.Dir); c.ID == "" {
-			if c.ID, err = peerlist.HostID(); err != nil {
-				return bad("%w; set ID", err)
-			}
+		if c.ID, err = peerlist.HostID(); err != nil {
+			return bad("%w; set ID", err)
 		}
 	}
 	if c.Addr != "" {
@@ -152,4 +155,24 @@ func (c *Config) listenByDefault() {
 	if c.Listen == "" && c.Listener == nil {
 		c.Listen = peerlist.ListenAddr(c.Addr, c.InsecurePeers)
 	}
+}
+
+// takeOwnersID fills an empty ID with that of the member that Dir belongs to, if any.
+func (c *Config) takeOwnersID() error {
+	if c.ID != "" {
+		return nil
+	}
+	owner, err := datadir.ReadOwner(c.edges().FS, c.Dir)
+	c.ID = owner.ID
+	return passingError(err)
+}
+
+// passingError returns err if it is an I/O error that Open might not get again. The other errors are
+// left to Open, because Validate does not need a usable directory.
+func passingError(err error) error {
+	errno, fromDisk := errors.AsType[syscall.Errno](err)
+	if !fromDisk || errno == syscall.ENOTDIR || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
+		return nil
+	}
+	return err
 }

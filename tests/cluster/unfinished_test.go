@@ -67,3 +67,18 @@ func TestReadErrorAdmitsNoUnusableAddress(t *testing.T) {
 		}
 	}
 }
+
+func TestReadErrorIsNoOtherOwner(t *testing.T) {
+	fs := faultfs.New(disk.NewMem())
+	db, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data", ID: "mine"}, hook.Edges{FS: fs}))
+	if err == nil {
+		err = db.Close()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	fs.SetFault((&oneFault{}).onDisk)
+	if _, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data"}, hook.Edges{FS: fs})); !errors.Is(err, syscall.EIO) {
+		t.Errorf("Open without an ID returns %v, want the I/O error", err)
+	}
+}
