@@ -143,6 +143,7 @@ type (
 	sizer           interface{ BytesFrom(index uint64) int64 }
 	boundedWriter   interface{ WritesBounded() bool }
 	failureReporter interface{ OnFailure(func(error)) }
+	lateCloser      interface{ filesClosed() <-chan struct{} } // a Store that embeds a Log has it too
 )
 
 // NewGuard wraps store. Closing the Guard closes the store and the floor.
@@ -212,19 +213,20 @@ func (g *Guard) close() error {
 	g.closed.Store(true)
 	if g.worker != nil {
 		g.worker.stop()
+		g.closing = append(g.closing, g.worker.ended)
 	}
 	var floorErr error
 	if g.keeper != nil {
 		floorErr = g.keeper.close()
-		g.closing = append(g.closing, g.keeper.worker.ended)
+		g.closing = append(g.closing, g.keeper.released)
 	}
 	closer, ok := g.store.(io.Closer)
 	if !ok {
 		return cmp.Or(g.failed.err(), floorErr)
 	}
 	released := make(chan struct{})
-	if own, ok := g.store.(*Log); ok {
-		g.closing = append(g.closing, own.released)
+	if own, ok := g.store.(lateCloser); ok {
+		g.closing = append(g.closing, own.filesClosed())
 	} else {
 		g.closing = append(g.closing, released)
 	}

@@ -30,6 +30,7 @@ type keeper struct {
 	changed  chan struct{} // capacity 1: there is something to write
 	quit     chan struct{}
 	ended    chan struct{} // closed when run has returned
+	released chan struct{} // closed when the floor has been closed
 
 	mu struct { // protects the fields below; never held across a write
 		sync.Mutex
@@ -40,7 +41,7 @@ type keeper struct {
 
 func startKeeper(o GuardOptions, failed *failure) *keeper {
 	k := &keeper{floor: o.Floor, applied: o.Applied, deadline: o.Deadline, failed: failed, worker: startWorker(failed),
-		changed: make(chan struct{}, 1), quit: make(chan struct{}), ended: make(chan struct{})}
+		changed: make(chan struct{}, 1), quit: make(chan struct{}), ended: make(chan struct{}), released: make(chan struct{})}
 	if k.applied == nil {
 		k.applied = func() uint64 { return 0 }
 	}
@@ -170,8 +171,8 @@ func (k *keeper) whole() error {
 	})
 }
 
-// close writes the indexes one last time, unless there was a fatal error. It then closes the floor,
-// unless a write is hanging.
+// close writes the indexes one last time, unless there was a fatal error. It then closes the floor.
+// If a write is hanging, that happens in the background.
 func (k *keeper) close() error {
 	close(k.quit)
 	<-k.ended
@@ -180,6 +181,12 @@ func (k *keeper) close() error {
 		err = k.write(k.advanced)
 	}
 	k.worker.end()
+	var closeErr error
+	go func() {
+		defer close(k.released)
+		<-k.worker.ended
+		closeErr = k.floor.Close()
+	}()
 	var expired <-chan time.Time
 	if k.deadline > 0 {
 		timer := time.NewTimer(k.deadline)
@@ -190,8 +197,8 @@ func (k *keeper) close() error {
 		return err // the disk is hanging, so do not wait again
 	}
 	select {
-	case <-k.worker.ended:
-		return errors.Join(err, k.floor.Close())
+	case <-k.released:
+		return errors.Join(err, closeErr)
 	case <-expired:
 		return k.failed.fail(stalled("close", k.deadline))
 	}

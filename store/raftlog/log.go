@@ -253,6 +253,8 @@ func (l *Log) close() error {
 	}
 }
 
+func (l *Log) filesClosed() <-chan struct{} { return l.released }
+
 // finish waits for calls in progress, and closes the files.
 func (l *Log) finish() error {
 	defer close(l.released)

@@ -9,26 +9,36 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
+	"github.com/replkv/replkv/store/raftlog"
 )
 
 // Close and Shutdown return an error while a hanging disk keeps files open, and nil afterwards.
 func TestCloseReportsWhatIsStillOpen(t *testing.T) {
 	for name, test := range map[string]struct {
-		hangs string
-		fails bool // a write hangs, which stops the store before Close
+		hangs   string
+		fails   bool // a write hangs, which stops the store before Close
+		wrapped bool // the application has wrapped the log
 	}{
-		"the log of a failed store":   {"/log/", true},
-		"the floor of a failed store": {"floor", true},
-		"the log, during Close":       {"/log/", false},
-		"the state, during Close":     {".sst", false},
+		"the log of a failed store":   {hangs: "/log/", fails: true},
+		"a wrapped log":               {hangs: "log/", fails: true, wrapped: true},
+		"the floor of a failed store": {hangs: "floor", fails: true},
+		"the log, during Close":       {hangs: "/log/"},
+		"the state, during Close":     {hangs: ".sst"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				fs := faultfs.New(disk.NewMem())
 				cfg := hook.WithEdges(replkv.Config{Dir: "data"}, hook.Edges{FS: fs})
+				if test.wrapped {
+					cfg.LogStore = func(dir string) (replkv.LogStore, error) {
+						l, err := raftlog.Open(dir, raftlog.Options{FS: fs, SegmentBytes: cluster.SegmentBytes})
+						return struct{ *raftlog.Log }{l}, err
+					}
+				}
 				db, err := replkv.Open(cfg)
 				if err != nil {
 					t.Fatal(err)
