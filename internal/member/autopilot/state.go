@@ -117,6 +117,9 @@ type NodeFacts struct {
 	// Lineage is the history ID of the member's cluster. If the member has no cluster yet, it is
 	// the ID of the bootstrap that the member has promised to join.
 	Lineage [16]byte
+	// PromisedClusterID returns the ID that the promised bootstrap gives a cluster with these voters.
+	// It may be nil.
+	PromisedClusterID func(voters []kv.Member) [16]byte
 	// ListClusterID is the ID that a cluster would get if it were bootstrapped from Settings.List.
 	ListClusterID    [16]byte
 	HasData          bool // the member has, at some time, had more data than its cluster began with

@@ -28,13 +28,16 @@ func (d *Dir) Found(bootstrap func(raft.Configuration) error) error {
 // The member may vote at once. The founding is named after its directory, so no other directory can
 // have voted in its place.
 func (d *Dir) FoundPromised(voters []kv.Member, bootstrap func(raft.Configuration) error) error {
-	c := d.cfg
-	first := firstConfiguration(voters)
-	lineage := d.Identity.Lineage()
 	if err := d.SaveAddresses(voters); err != nil {
 		return err
 	}
-	return d.foundAs(clusterHash("replkv promised cluster id v1", c.Token, voters, string(lineage[:])), first, true, bootstrap)
+	return d.foundAs(d.Identity.PromisedCluster(voters), firstConfiguration(voters), true, bootstrap)
+}
+
+// PromisedCluster returns the ID that FoundPromised gives the cluster.
+func (i *Identity) PromisedCluster(voters []kv.Member) [16]byte {
+	lineage := i.Lineage()
+	return clusterHash("replkv promised cluster id v1", i.cfg.Token, voters, string(lineage[:]))
 }
 
 func (d *Dir) foundAs(cluster [16]byte, first raft.Configuration, settled bool, bootstrap func(raft.Configuration) error) error {

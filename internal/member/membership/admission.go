@@ -27,7 +27,9 @@ func (m *members) join(ctx context.Context, req *peerpb.JoinRequest) (after kv.M
 		if req.GetManaged() && m.g.Founding() && m.g.heldByOther(req) {
 			// A founder has lost its disk before it could confirm the format. Only a later format lets
 			// it join again. After a failure, its next request tries again.
-			_ = m.upgrade(ctx, table, newest(m.g.cfg.Release), true)
+			if why, waits := errors.AsType[notYet](m.upgrade(ctx, table, newest(m.g.cfg.Release), true)); waits && m.g.cfg.Voters > 0 {
+				return m.not(fmt.Errorf("%w: %s can join again once the new cluster has its format: %v", kv.ErrStaleIdentity, req.GetId(), why))
+			}
 		}
 		if err := m.name(ctx, table); err != nil { // first, because the format decides who may join, and as what
 			return err

@@ -150,6 +150,7 @@ func (g *Group) self() *autopilot.LocalMember {
 	m := &autopilot.LocalMember{Settings: g.settings, Standing: *g.standing.get(), NodeFacts: autopilot.NodeFacts{Now: time.Now(), Token: token[:],
 		ProcessID: processOf(recorded.Incarnation, Starts(recorded.Starts)), Cluster: g.Cluster(), Lineage: g.Lineage(), HasData: g.Running(), AtMostFirstEntry: g.blank(), NeverHadEntries: g.newestIndex() == 0 && !id.HasLost(),
 		Members: datadir.Members(g.cfg.Node.Configuration())}}
+	m.PromisedClusterID = id.PromisedCluster
 	if m.Search == autopilot.ByList && m.Cluster == [16]byte{} {
 		m.ListClusterID = id.Foundable()
 	}

@@ -188,7 +188,8 @@ func (m *members) confirm(ctx context.Context, x kv.Member) confirmation {
 // token tells it from an empty member of another environment.
 func (g *Group) replacesFounder(who transport.Identity, resp *peerpb.HelloResponse) bool {
 	token := g.cfg.Dir.Identity.Token()
-	return g.cfg.Voters > 0 && g.Founding() && who.Cluster == [16]byte{} && bytes.Equal(resp.GetReadiness().GetToken(), token[:])
+	empty := who.Cluster == [16]byte{} && who.Release.Format >= command.Format3
+	return g.cfg.Voters > 0 && g.Founding() && empty && bytes.Equal(resp.GetReadiness().GetToken(), token[:])
 }
 
 // upgradeByItself raises a new cluster, and any cluster with Config.AutoUpgrade. It runs until the

@@ -94,7 +94,7 @@ func forQuorum(voters []absent, lost bool) string {
 // forVoteless is the advice for a cluster that elects no leader, because some voters may not vote.
 // Only a leader can change that, so waiting does not help.
 func forVoteless(ids []string, voters []absent) string {
-	why := list(ids) + " may not vote until a leader has confirmed that the directory is complete"
+	why := list(ids) + " may not vote until a leader has accepted its directory"
 	others := slices.DeleteFunc(voters, func(a absent) bool { return slices.Contains(ids, a.id) })
 	if len(others) == 0 {
 		return why + ". If the other voters are no majority, see: replkv recover --help"
