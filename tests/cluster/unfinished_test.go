@@ -77,7 +77,7 @@ func TestReadErrorIsNoOtherOwner(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fs.SetFault((&oneFault{}).onDisk)
+	fs.SetFault((&oneFault{at: 1}).onDisk)
 	if _, err := replkv.Open(hook.WithEdges(replkv.Config{Dir: "data"}, hook.Edges{FS: fs})); !errors.Is(err, syscall.EIO) {
 		t.Errorf("Open without an ID returns %v, want the I/O error", err)
 	}
