@@ -25,7 +25,6 @@ func withVoters(t *testing.T, n int, test func(t *testing.T, c *Cluster, b *memb
 		b := &membucket.Bucket{}
 		c := assemble(t, n, patient(time.Second), WithConfig(func(_ int, cfg *replkv.Config) {
 			cfg.Archive = archive.Config{Bucket: b, RestoreEmpty: true}
-			cfg.SnapshotLogBytes = 8 << 10
 		}))
 		c.in.Registry = new(cluster.Registry)
 		for i := range n {
@@ -171,47 +170,97 @@ func TestNewcomerCrashesWhileAllVotersStop(t *testing.T) {
 	})
 }
 
+// leaveVotesTo starts n spares, and then deletes all voters. It returns those spares.
+func (c *Cluster) leaveVotesTo(n int) (heirs []int) {
+	c.t.Helper()
+	voters := c.in.Up()
+	for range n {
+		heirs = append(heirs, c.surge())
+	}
+	if err := c.deleteReplicas(voters...)(); !errors.Is(err, replkv.ErrNoSuccessor) {
+		c.t.Fatalf("Shutdown: %v, want ErrNoSuccessor", err)
+	}
+	return heirs
+}
+
 func TestLastVoterServesNoCalls(t *testing.T) {
 	withVoters(t, 3, func(t *testing.T, c *Cluster, _ *membucket.Bucket) {
 		lease := c.grantsForAnHour(0)
-		c.Lead(1)
-		c.Stop(2)
-		if err := c.in.Stop(1); !errors.Is(err, replkv.ErrNoSuccessor) || c.seats(0) != "m0 (m1) (m2)" {
-			t.Fatalf("Shutdown has left the members %s, and returned %v", c.seats(0), err)
-		}
-		c.servesNoCalls(0, lease)
-		c.Crash(0)
-		c.Restart(0)
-		c.servesNoCalls(0, lease)
+		last := c.leaveVotesTo(1)[0]
+		c.Crash(last)
+		c.Restart(last)
+		c.servesNoCalls(last, lease)
 
-		c.Restart(1) // two of three are enough, as they were before the demotions
-		c.writes(0, "later")
-		if _, err := c.DB(1).Get(t.Context(), "refused"); !errors.Is(err, replkv.ErrNotFound) {
+		second := c.deploy(c.in.Add())
+		c.writes(last, "two of three are enough")
+		if _, err := c.DB(second).Get(t.Context(), "refused"); !errors.Is(err, replkv.ErrNotFound) {
 			t.Errorf("the write that was refused: %v", err)
 		}
-		c.Restart(2)
-		c.settles(0, "m0 m1 m2")
+		c.within(c.deploy(c.in.Add()), replkv.Healthy, "")
 	})
 }
 
-// Any of the remaining voters may lead, also one that has joined since.
-func TestTwoOfFiveVotersServeNoCalls(t *testing.T) {
+// Three voters would have a quorum of two. Any of them may lead, also one that has joined since.
+func TestThreeOfFiveVotersServeNoCalls(t *testing.T) {
 	sweep.Heavy(t)
 	withVoters(t, 5, func(t *testing.T, c *Cluster, _ *membucket.Bucket) {
 		lease := c.grantsForAnHour(0)
-		if err := c.deleteReplicas(2, 3, 4)(); !errors.Is(err, replkv.ErrNoSuccessor) {
-			t.Fatalf("Shutdown: %v", err)
-		}
-		for _, leader := range []string{"m0", "m1"} {
-			if err := c.DB(0).TransferLeadership(t.Context(), leader); err != nil {
+		heirs := c.leaveVotesTo(2)
+		late := c.deploy(c.in.Add())
+		c.wait("a third voter", func() bool { return c.voter(heirs[0], late) })
+		for _, leader := range append(heirs, late) {
+			if err := c.DB(late).TransferLeadership(t.Context(), c.in.At(leader).ID); err != nil {
 				t.Fatal(err)
 			}
-			c.servesNoCalls(0, lease)
-			c.servesNoCalls(1, lease)
+			c.servesNoCalls(heirs[0], lease)
 		}
 		c.writes(c.deploy(c.in.Add()), "later")
-		c.deploy(c.in.Add())
 		c.within(c.deploy(c.in.Add()), replkv.Healthy, "")
+	})
+}
+
+// The last voter is cut off, and new replicas restore the archive without it.
+func TestReplacedLastVoterNeverServesAgain(t *testing.T) {
+	sweep.Heavy(t)
+	withVoters(t, 3, func(t *testing.T, c *Cluster, _ *membucket.Bucket) {
+		if _, err := c.DB(0).Set(t.Context(), "expires meanwhile", nil, replkv.TTL(3*time.Minute)); err != nil {
+			t.Fatal(err)
+		}
+		last := c.leaveVotesTo(1)[0]
+		c.Crash(last)
+		restored := []int{c.deploy(c.in.Add()), c.deploy(c.in.Add()), c.deploy(c.in.Add())}
+		c.within(restored[0], replkv.Healthy, "")
+		c.writes(restored[0], "restored")
+
+		c.Restart(last)
+		c.within(last, replkv.Unavailable, "has taken the place of this one")
+		restored = append(restored, c.deploy(c.in.Add()))
+		c.finds(restored[3], "restored")
+		time.Sleep(3 * time.Minute)
+		if err := c.deleteReplicas(restored...)(); err != nil {
+			t.Fatal(err)
+		}
+		next := []int{c.deploy(c.in.Add()), c.deploy(c.in.Add()), c.deploy(c.in.Add())}
+		c.says(next[0], "no restore has replaced them")
+
+		_ = c.deleteReplicas(last)() // the archive lacks its expiry
+		c.within(next[0], replkv.Healthy, "")
+		c.finds(next[0], "first", "restored")
+	})
+}
+
+// Voters with disks may use RestoreEmpty too.
+func TestVotersThatStopOneByOneKeepTheirVotes(t *testing.T) {
+	sweep.Heavy(t)
+	withVoters(t, 3, func(t *testing.T, c *Cluster, _ *membucket.Bucket) {
+		c.Stop(0)
+		if err := c.in.Stop(1); !errors.Is(err, replkv.ErrNoSuccessor) {
+			t.Errorf("Shutdown: %v, want ErrNoSuccessor", err)
+		}
+		c.kill(2)
+		c.Restart(0)
+		c.Restart(1)
+		c.writes(0, "k")
 	})
 }
 

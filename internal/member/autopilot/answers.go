@@ -33,6 +33,7 @@ type PeerInfo struct {
 	Cluster   [16]byte
 	Lineage   [16]byte // its history ID; if it has no cluster yet, the ID of the bootstrap that it has promised to join
 	HasData   bool     // see NodeFacts.HasData
+	FewVoters bool     // it leads too few voters to serve calls
 	Leader    kv.Member
 	Members   []kv.Member // the members of its cluster, or its Settings.List if it has no cluster
 

@@ -48,11 +48,12 @@ func (s *Settings) LacksMajority(members []kv.Member) bool {
 }
 
 // hasLeader reports whether the peer's cluster has a leader. A peer that is the only voter counts
-// as one, because it needs no other member to win an election.
+// as one, because it needs no other member to win an election. A leader of too few voters does not
+// count, because a restored cluster may have replaced its own.
 func (p *PeerInfo) hasLeader() bool {
 	table := kv.Membership{Members: p.Members}
 	own, in := table.Find(p.ID)
-	return p.Leader.ID != "" || (in && !own.Nonvoter && table.Voters() == 1)
+	return !p.FewVoters && (p.Leader.ID != "" || (in && !own.Nonvoter && table.Voters() == 1))
 }
 
 // checkSplitBrain looks for another cluster among the listed members, and updates Notes.Rivalry. It

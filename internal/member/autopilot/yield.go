@@ -6,10 +6,10 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file decides what happens if a voter without a disk must stop, and no successor has come.
-// The members that stay would have no quorum, and their data would keep new replicas from restoring
-// the archive. So the absent voters yield their votes: the leader demotes them while it still has
-// a quorum, and new replicas later join the members that are left.
+// This file decides what happens if all voters stop without disks, and too few successors have come.
+// Those successors would have no quorum, and their data would keep further replicas from restoring
+// the archive. So the old voters yield their votes: the leader demotes them while it still has a
+// quorum, and further replicas later join the members that are left.
 //
 // Those members could instead delete their data, and let the next replicas restore. But that needs
 // a complete archive and a restart, and a demotion needs neither. It is an ordinary change of
@@ -18,6 +18,15 @@ import (
 // stays reports whether the member can be relied on once the stopping members are gone.
 func (r Row) stays() bool {
 	return !r.Stopping && !r.Gone && !r.Failing && !r.Unproven && !r.DiskFull
+}
+
+// AllStop reports whether each of these voters is stopping or down. Otherwise none yields its vote:
+// voters that stop one by one may have disks, and any majority of them must be able to start again.
+func (t Table) AllStop(voters []kv.Member) bool {
+	return !slices.ContainsFunc(voters, func(m kv.Member) bool {
+		r, listed := t.find(m.ID)
+		return listed && !r.Stopping && !r.Gone
+	})
 }
 
 // LosesQuorum reports whether the voters that stay are no majority.
@@ -51,6 +60,9 @@ func NextToYield(t Table) Change {
 	return Change{Kind: Demote, ID: leaving.voterToDemote().ID}
 }
 
+// EnoughVoters returns the fewest voters whose quorum is as large as that of want voters.
+func EnoughVoters(want int) int { return want - want%2 }
+
 // HasFewVoters returns Standing.FewVoters after a change of the members. had is its value before,
 // and want is the desired number of voters. A cluster that is still growing, or whose voters an
 // operator has removed, does not count.
@@ -59,5 +71,5 @@ func HasFewVoters(had bool, before, after kv.Membership, want int) bool {
 		old, listed := before.Find(m.ID)
 		return listed && !old.Nonvoter && m.Nonvoter
 	}
-	return after.Voters() <= want/2 && (had || slices.ContainsFunc(after.Members, demoted))
+	return after.Voters() < EnoughVoters(want) && (had || slices.ContainsFunc(after.Members, demoted))
 }

@@ -83,6 +83,8 @@ func TestHasFewVoters(t *testing.T) {
 		{false, "a b", "a b:spare", 3, true},
 		{false, "a b c", "a b c:spare", 3, false},
 		{false, "a b c", "a b c:spare", 5, true},
+		{true, "a b c:spare", "a b c", 5, true}, // a quorum of two is too small
+		{true, "a b c d:spare", "a b c d", 5, false},
 		{false, "a b", "a b:spare", 1, false},
 		{false, "a b", "a", 3, false},       // an operator's removal
 		{false, "a", "a b:spare", 3, false}, // a single store grows

@@ -37,6 +37,9 @@ func (m *members) join(ctx context.Context, req *peerpb.JoinRequest) (after kv.M
 		if err := m.checkJoin(req); err != nil {
 			return m.not(err)
 		}
+		if err := m.g.checkNotReplaced(ctx); err != nil {
+			return m.not(err)
+		}
 		if m.g.manages() && req.GetManaged() {
 			if table, err = m.makeRoom(ctx, table, req); err != nil {
 				return err

@@ -22,18 +22,20 @@ import (
 type departure struct {
 	mu       sync.Mutex // guards the fields below
 	newcomer string     // the latest one since Stop, or ""
-	pending  bool       // Depart has not reported it yet
+	pending  bool       // MustLeaveAgain has not reported it yet
 	departed bool
 }
 
-// Depart follows Leave. It returns false if Leave must be called again, because a member has joined.
-func (g *Group) Depart() bool {
+// MustLeaveAgain follows Leave. It reports whether a member has joined since the previous call. If
+// none has and last is set, this member departs, and waits for no further newcomer.
+func (g *Group) MustLeaveAgain(last bool) bool {
 	d := &g.departure
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.departed = !d.pending
+	again := d.pending
 	d.pending = false
-	return d.departed
+	d.departed = last && !again
+	return again
 }
 
 // newcomer returns the latest member that has joined since Stop, or "". raft's configuration may

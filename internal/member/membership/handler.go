@@ -43,8 +43,7 @@ func (h *Handler) ReadIndex(ctx context.Context, from transport.Identity, confir
 	if err := h.leads(); err != nil {
 		return 0, 0, err
 	}
-	// A member that has just yielded its vote must learn that this leader has its writes.
-	if err := h.CheckMajority(); err != nil && !h.peers.Get(from.From).Stopping {
+	if err := h.CheckMajority(); err != nil {
 		return 0, 0, wrap(kv.OutcomeNotDone, err)
 	}
 	return h.cfg.Node.ReadIndexFor(ctx, from.From, confirmed)

@@ -75,8 +75,8 @@ func (m *members) leave(table kv.Membership, req *peerpb.ChangeRequest) error {
 
 // Leave hands this member's vote to a spare, if there is one. It must follow Stop. It gives up if
 // there is no leader for a while, and early enough before the end of ctx for a transfer of
-// leadership. It returns ErrNoSuccessor if the vote should have moved and has not. A member without
-// a disk then yields its vote, if the others need that. Depart must follow a result of nil.
+// leadership. It returns ErrNoSuccessor if the vote should have moved and has not. If all voters
+// without disks are stopping, it then yields its vote. MustLeaveAgain must follow a result of nil.
 func (g *Group) Leave(ctx context.Context) error {
 	if !g.manages() || g.standing.get().Out != nil {
 		return nil
@@ -84,7 +84,7 @@ func (g *Group) Leave(ctx context.Context) error {
 	table, _ := g.Table()
 	leader, _, _ := g.cfg.Node.Leader()
 	noSpare := table.Voters() == len(table.Members) && len(table.Members) <= g.cfg.Voters && g.newcomer() == ""
-	if leader == "" && noSpare && (!g.settings.Restores || g.shutdownDelayNow(ctx, false) != autopilot.KeepQuorum) {
+	if leader == "" && noSpare && (!g.settings.Restores || g.shutdownDelay(g.lastLook(ctx, false), false) != autopilot.KeepQuorum) {
 		return nil
 	}
 	held, released := g.awaitRelease(ctx)
@@ -92,8 +92,9 @@ func (g *Group) Leave(ctx context.Context) error {
 		return nil
 	}
 	// The leader's last word may be out of date, for example if the spare has begun to stop since.
-	duty := g.shutdownDelayNow(ctx, held)
-	if duty != autopilot.NoDelay && g.settings.Restores && g.mayElect() {
+	rows := g.lastLook(ctx, held)
+	duty := g.shutdownDelay(rows, held)
+	if duty != autopilot.NoDelay && g.settings.Restores && g.mayElect() && rows.AllStop(g.standing.get().LastVoters) {
 		g.yield(ctx)
 	}
 	if duty == autopilot.AwaitSpare || duty == autopilot.KeepQuorum {
@@ -102,9 +103,14 @@ func (g *Group) Leave(ctx context.Context) error {
 	return nil
 }
 
-// shutdownDelayNow asks all members instead of the leader. A quorum that is lost already is no
-// reason to keep running, unless this member was told to wait in order to keep it.
-func (g *Group) shutdownDelayNow(ctx context.Context, held bool) autopilot.ShutdownDelay {
+// shutdownDelay decides from the result of lastLook. A quorum that is lost already is no reason to
+// keep running, unless this member was told to wait in order to keep it.
+func (g *Group) shutdownDelay(rows autopilot.Table, held bool) autopilot.ShutdownDelay {
+	return autopilot.ShutdownDelayOf(rows, g.cfg.Voters, g.cfg.ID, g.settings.Restores && (held || rows.HasQuorum()))
+}
+
+// lastLook asks all members instead of the leader.
+func (g *Group) lastLook(ctx context.Context, held bool) autopilot.Table {
 	look, cancel := context.WithTimeout(ctx, g.allows(timeouts.LastLook))
 	defer cancel()
 	rows, answers := g.askRows(look, slices.DeleteFunc(g.Members(), func(m kv.Member) bool { return m.ID == g.cfg.ID }))
@@ -122,8 +128,7 @@ func (g *Group) shutdownDelayNow(ctx context.Context, held bool) autopilot.Shutd
 			rows[i].Healthy = rows[i].Healthy && (held || hurried) // silence alone makes no spare a successor
 		}
 	}
-	rows = append(rows, autopilot.Row{ID: g.cfg.ID, Voter: g.cfg.Node.IsVoter(g.cfg.ID), Stopping: true})
-	return autopilot.ShutdownDelayOf(rows, g.cfg.Voters, g.cfg.ID, g.settings.Restores && (held || rows.HasQuorum()))
+	return append(rows, autopilot.Row{ID: g.cfg.ID, Voter: g.cfg.Node.IsVoter(g.cfg.ID), Stopping: true})
 }
 
 // awaitRelease asks the leader until that lets this member go. held is true if a leader has told it
@@ -131,12 +136,8 @@ func (g *Group) shutdownDelayNow(ctx context.Context, held bool) autopilot.Shutd
 func (g *Group) awaitRelease(ctx context.Context) (held, released bool) {
 	end, limited := ctx.Deadline()
 	if limited {
-		reserve := timeouts.Resign
-		if g.settings.Restores {
-			reserve = timeouts.Yield
-		}
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, end.Add(-min(g.allows(reserve), time.Until(end)/2)))
+		ctx, cancel = context.WithDeadline(ctx, end.Add(-min(g.allows(timeouts.Resign), time.Until(end)/2)))
 		defer cancel()
 	}
 	ctx, alone := context.WithCancel(ctx)

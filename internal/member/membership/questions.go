@@ -135,6 +135,7 @@ func (x *greeting) peer(at string) autopilot.PeerInfo {
 	p := autopilot.PeerInfo{At: at, Member: kv.Member{ID: id.From, Addr: id.Addr}, ProcessID: processOf(id.Incarnation, id.Starts), Cluster: id.Cluster, Lineage: id.Lineage,
 		HasData: x.resp.GetRunning(), Leader: kv.Member{ID: x.resp.GetLeaderId(), Addr: x.resp.GetLeaderAddr()}, Members: membersOf(x.resp.GetMembers()),
 		Voters: int(r.GetVoters()), Token: r.GetToken(), Archive: autopilot.ArchiveStatus(r.GetArchive()), Restoring: r.GetRestoring()}
+	p.FewVoters = x.resp.GetFewVoters()
 	copy(p.ProposedBootstrap[:], r.GetSees())
 	return p
 }

@@ -29,6 +29,8 @@ type Revival struct {
 	Restore func(ctx context.Context, waits func(error)) (*store.Store, error)
 	// Install makes raft begin with that state.
 	Install func(*store.Store) error
+	// CheckNotReplaced fails unless the archive shows that no restore has replaced this member's cluster.
+	CheckNotReplaced func(context.Context) error
 }
 
 // restore is a call of Revival.Restore. It runs beside discovery, which must go on looking for

@@ -39,6 +39,7 @@ func (g *Group) Hello(context.Context) (*peerpb.HelloResponse, error) {
 	if (g.cfg.Names != nil || g.cfg.Wait) && !g.Joined() {
 		out.Readiness = &peerpb.Readiness{Voters: uint32(g.cfg.Voters), Token: token[:], Sees: slices.Clone(s.Sees[:]), Archive: uint32(s.Archive), Restoring: s.Restoring}
 	}
+	out.FewVoters = g.CheckMajority() != nil
 	out.LeaderId, out.LeaderAddr, _ = g.cfg.Node.Leader()
 	if addr, ok := g.reportedAddr(out.LeaderId); ok {
 		out.LeaderAddr = addr

@@ -138,7 +138,7 @@ func (g *Group) flushMembers() {
 			if err == nil && obsolete {
 				err = g.deleteAddresses()
 			}
-			return errors.Join(err, g.recordLineage(), g.recordFewVoters())
+			return errors.Join(err, g.recordLineage())
 		})
 	})
 }

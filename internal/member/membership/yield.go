@@ -3,6 +3,7 @@ package membership
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/wait"
@@ -15,18 +16,22 @@ import (
 
 // This file leaves all votes to the members that stay, as autopilot/yield.go describes.
 //
-// While those are no majority of Config.Voters, their leader admits new members, but serves no
-// calls. A write would be on too few disks. And a read might be stale, because new replicas that
-// cannot reach so few members restore the archive without them.
+// While they are fewer than autopilot.EnoughVoters, they act like members without a quorum. A write
+// would be on too few disks. And new replicas that cannot reach so few members restore the archive
+// without them, so a read might be stale, and an upload might fork the archive. The one difference
+// is that their leader admits new members, if the archive shows that no restore has taken place.
 
 // yield asks the leader to demote this member and all other voters that do not stay, if the rest
 // would have no quorum.
 func (g *Group) yield(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, g.allows(timeouts.Yield))
+	ctx, cancel := context.WithTimeout(ctx, g.allows(timeouts.Resign))
 	defer cancel()
-	if _, err := g.Ask(ctx, &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_YIELD, Id: g.cfg.ID}); err != nil {
+	table, err := g.Ask(ctx, &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_YIELD, Id: g.cfg.ID})
+	if err != nil {
 		g.cfg.Logger.Warn("could not leave the votes to the members that remain", "error", dial.Plain(err))
+		return
 	}
+	_ = g.cfg.Node.WaitApplied(ctx, g.cfg.Ctx, table.Index) // only so that Succeeded need not wait for a read
 }
 
 // yield serves that request on the leader.
@@ -55,34 +60,57 @@ func (m *members) yield(ctx context.Context, table kv.Membership, id string) (_ 
 	return table, err
 }
 
-// setFewVoters changes Standing.FewVoters. Every member keeps it, because any of them may lead next.
-func (g *Group) setFewVoters(few bool) {
-	if few = few && g.settings.Restores; few != g.standing.get().FewVoters {
-		g.standing.change(func(s *autopilot.Standing) { s.FewVoters = few })
-		g.flush.Ask()
+// Configuring must precede each change of the members in the state. After a crash, a state that has
+// the demotions no longer shows them, so the mark must be durable first. Every member keeps it,
+// because any of them may lead next.
+func (g *Group) Configuring(configuration []byte) error {
+	c, err := datadir.DecodeConfiguration(configuration)
+	if err != nil {
+		return err
 	}
+	return g.followVoters(kv.Membership{Members: datadir.Members(c)})
+}
+
+func (g *Group) followVoters(table kv.Membership) error {
+	g.fewVoters.Lock()
+	defer g.fewVoters.Unlock()
+	before := g.applied
+	g.applied = kv.Membership{Members: slices.Clone(table.Members)}
+	return g.setFewVotersLocked(autopilot.HasFewVoters(g.standing.get().FewVoters, before, table, g.cfg.Voters))
+}
+
+// joinFewVoters takes the leader's word, because a snapshot does not show the demotions.
+func (g *Group) joinFewVoters(few bool) error {
+	g.fewVoters.Lock()
+	defer g.fewVoters.Unlock()
+	return g.setFewVotersLocked(few)
+}
+
+func (g *Group) setFewVotersLocked(few bool) error {
+	few = few && g.settings.Restores
+	g.standing.change(func(s *autopilot.Standing) { s.FewVoters = few })
+	if few == g.cfg.Dir.Marked(datadir.FewVoters) {
+		return nil
+	}
+	return g.cfg.Dir.SetMark(datadir.FewVoters, few)
 }
 
 // loadFewVoters continues where the previous start has ended. Config.Voters may have changed since.
 func (g *Group) loadFewVoters() {
-	table, _ := g.Table() // Status reports an error
-	g.applied = table
-	g.markedFew = g.cfg.Dir.Marked(datadir.FewVoters)
-	g.setFewVoters(autopilot.HasFewVoters(g.markedFew, table, table, g.cfg.Voters))
-	if g.markedFew {
-		g.flush.Ask()
-	}
+	g.applied, _ = g.Table() // Status reports an error
+	few := g.settings.Restores && autopilot.HasFewVoters(g.cfg.Dir.Marked(datadir.FewVoters), g.applied, g.applied, g.cfg.Voters)
+	g.standing.change(func(s *autopilot.Standing) { s.FewVoters = few })
 }
 
-func (g *Group) recordFewVoters() error {
-	few := g.standing.get().FewVoters
-	if few == g.markedFew {
+// checkNotReplaced returns an error unless a leader of too few voters may admit a member, who would
+// make it serve again.
+func (g *Group) checkNotReplaced(ctx context.Context) error {
+	if g.CheckMajority() == nil {
 		return nil
 	}
-	if err := g.cfg.Dir.SetMark(datadir.FewVoters, few); err != nil {
-		return err
+	if err := g.cfg.Revival.CheckNotReplaced(ctx); err != nil {
+		return fmt.Errorf("%w: too few members vote, and the archive must show that no restore has replaced them: %v", kv.ErrUnsafeChange, err)
 	}
-	g.markedFew = few
 	return nil
 }
 
@@ -95,7 +123,7 @@ func (g *Group) CheckMajority() error {
 	if leader, _, self := g.cfg.Node.Leader(); leader != "" && !self {
 		return nil
 	}
-	return fmt.Errorf("%w: voters have stopped without successors, so calls wait until %d members vote", kv.ErrNoLeader, g.cfg.Voters/2+1)
+	return fmt.Errorf("%w: voters have stopped without successors, so calls wait until %d members vote", kv.ErrNoLeader, autopilot.EnoughVoters(g.cfg.Voters))
 }
 
 // AwaitMajority waits while CheckMajority fails, until ctx or limit is done.

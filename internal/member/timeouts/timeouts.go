@@ -67,8 +67,7 @@ const (
 	LastLook     Multiple = 1.0 / 2 // at the members that remain; a running one answers sooner
 	FirstStream  Multiple = 2       // for a successor to win its election, connect, and open an append stream
 	NextStream   Multiple = 1.0 / 2 // for the leader to replace that stream; it sends at least every two heartbeats
-	Resign       Multiple = 2       // left at the end of Shutdown, for LastLook and a transfer of the leadership
-	Yield        Multiple = 3       // in its place without a disk, for a few changes of the members too
+	Resign       Multiple = 2       // left at the end of Shutdown, for LastLook, a transfer of the leadership, and to yield the vote
 	LeaveAlone   Multiple = 1.0 / 4 // to close a store without peers
 	LeaveFixed   Multiple = 3       // to transfer the leadership, and see the successor
 	LeaveManaged Multiple = 12      // for three voters that hand over one after the other

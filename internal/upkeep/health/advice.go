@@ -34,7 +34,7 @@ func advice(cause Cause, f *Facts) string {
 		return "wait, because an election takes a few seconds"
 	case CauseNoQuorum:
 		if f.Leader.Problem.Kind == ProblemNoMajority {
-			return "start more replicas, with or without their directories; they join by themselves"
+			return "start more replicas; they join by themselves, provided that the leader can reach the archive"
 		}
 		if f.Archive.Restores {
 			return forQuorum(f.absentVoters(), true) + ". Or delete all replicas with their directories: new ones restore from the archive, without the writes that it lacks"
@@ -77,7 +77,7 @@ func advice(cause Cause, f *Facts) string {
 	case CauseFailing:
 		return fmt.Sprintf("read the log of member %s, and remove the cause; the member keeps trying", f.ID)
 	case CauseArchive:
-		if f.Archive.Superseded != nil && f.Leader.ID == "" {
+		if f.Archive.Superseded != nil && (f.Leader.ID == "" || f.Leader.Problem.Kind == ProblemNoMajority) {
 			return fmt.Sprintf("stop member %s, and keep its directory if you need its last writes: \"replkv recover\" makes a store of it", f.ID)
 		}
 		if f.Archive.Alarm != nil {

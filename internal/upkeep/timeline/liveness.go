@@ -137,6 +137,37 @@ func (w *writer) sweepLivenessMarkers(ctx context.Context) {
 	}
 }
 
+// CheckNotReplaced returns nil if no restore has replaced this cluster, and none can for
+// catalog.QuietPeriod. It relies on the same order as checkNotSuperseded.
+func (u *Uploader) CheckNotReplaced(ctx context.Context) error {
+	if err := u.checkOwnerRecords(ctx); err != nil { // a cluster that has been replaced must leave no marker
+		return err
+	}
+	if err := putLivenessMarker(ctx, u.bucket, newLivenessMarkerName()); err != nil {
+		return err
+	}
+	return u.checkOwnerRecords(ctx)
+}
+
+// checkOwnerRecords returns an error unless a restore would still continue this cluster's timeline.
+func (u *Uploader) checkOwnerRecords(ctx context.Context) error {
+	meta, err := u.readMetadata(ctx)
+	active := meta.ActiveTimelines()
+	if err != nil || len(active) == 0 {
+		return err
+	}
+	own := meta.RecordsWithIdentity(u.identityHashes())
+	if len(own) == 0 {
+		return errNoOwnerRecord
+	}
+	name := own[0].Timeline
+	replaced := slices.ContainsFunc(meta.Descendants(name), func(child string) bool { return !meta.Retired[child] })
+	if replaced || meta.HasNewerRestoreAttempt(name) || !slices.Contains(active, name) {
+		return errSuperseded
+	}
+	return nil
+}
+
 // activityDetector finds out whether a running cluster uses the archive. It watches for new
 // liveness markers. It also watches for new owner records and uploads, because a cluster without
 // RestoreEmpty writes no markers.
