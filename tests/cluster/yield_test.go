@@ -234,6 +234,13 @@ func TestReplacedLastVoterNeverServesAgain(t *testing.T) {
 
 		c.Restart(last)
 		c.within(last, replkv.Unavailable, "has taken the place of this one")
+		c.deploy(2) // a former voter, with its directory
+		time.Sleep(20 * time.Second)
+		if _, err := c.DB(last).Get(t.Context(), "first"); err == nil {
+			t.Errorf("the members %s serve beside the restored cluster", c.seats(last))
+		}
+		c.kill(2)
+		c.in.Registry.List(c.in.At(2).Addr, false)
 		restored = append(restored, c.deploy(c.in.Add()))
 		c.finds(restored[3], "restored")
 		time.Sleep(3 * time.Minute)
@@ -264,22 +271,30 @@ func TestVotersThatStopOneByOneKeepTheirVotes(t *testing.T) {
 	})
 }
 
+// A member that wants more voters than the previous leader must not take its demotions for yielded votes.
 func TestLoweringVotersRefusesNoCalls(t *testing.T) {
 	sweep.Heavy(t)
-	withVoters(t, 3, func(t *testing.T, c *Cluster, _ *membucket.Bucket) {
+	withVoters(t, 5, func(t *testing.T, c *Cluster, _ *membucket.Bucket) {
 		configure := c.config
 		c.config = func(i int, cfg *replkv.Config) {
 			configure(i, cfg)
-			cfg.Voters = 1
+			cfg.Voters = 3
 		}
 		c.Stop(0)
 		c.Restart(0)
 		c.WaitReady()
 		c.Lead(0)
-		c.wait("the demotions", func() bool { return strings.Count(c.seats(1), "(") == 2 })
-		for i := range 3 {
-			c.writes(i, "k")
-			c.finds(i, "k")
+		c.wait("the demotions", func() bool { return strings.Count(c.seats(0), "(") == 2 })
+		var old int
+		for i := 1; i < 5; i++ {
+			if c.voter(0, i) {
+				old = i
+			} else {
+				c.retire(i)
+			}
 		}
+		c.Stop(0)
+		c.Restart(0)
+		c.writes(old, "k")
 	})
 }

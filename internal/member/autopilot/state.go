@@ -88,7 +88,7 @@ type Standing struct {
 	// Restored is true if the cluster was restored from an archive, and has not had the desired
 	// number of voters yet. HadAllVoters is true once a new cluster has had that number.
 	Restored, HadAllVoters bool
-	// FewVoters is true if demotions have left the cluster with fewer than EnoughVoters.
+	// FewVoters is true if voters have yielded their votes, and fewer than EnoughVoters vote.
 	FewVoters bool
 
 	Gate           ReadinessGate

@@ -15,8 +15,8 @@ import (
 // a complete archive and a restart, and a demotion needs neither. It is an ordinary change of
 // raft's configuration, so a voter that returns cannot take part in a second quorum.
 
-// stays reports whether the member can be relied on once the stopping members are gone.
-func (r Row) stays() bool {
+// Stays reports whether the member can be relied on once the stopping members are gone.
+func (r Row) Stays() bool {
 	return !r.Stopping && !r.Gone && !r.Failing && !r.Unproven && !r.DiskFull
 }
 
@@ -32,15 +32,15 @@ func (t Table) AllStop(voters []kv.Member) bool {
 // LosesQuorum reports whether the voters that stay are no majority.
 func (t Table) LosesQuorum() bool {
 	voters := t.voters()
-	return len(voters.filter(Row.stays)) <= len(voters)/2
+	return len(voters.filter(Row.Stays)) <= len(voters)/2
 }
 
 // NextToYield returns the next change that leaves all votes to members that stay, or zero if there
 // is none. As in NextChange, a leader that is to be demoted first transfers its leadership, so only
 // a leader that stays ever reduces the number of voters.
 func NextToYield(t Table) Change {
-	heirs := t.filter(func(r Row) bool { return r.stays() && r.Healthy && (r.Self || !r.Behind) })
-	leaving := t.voters().filter(func(r Row) bool { return !r.stays() })
+	heirs := t.filter(func(r Row) bool { return r.Stays() && r.Healthy && (r.Self || !r.Behind) })
+	leaving := t.voters().filter(func(r Row) bool { return !r.Stays() })
 	if len(heirs.voters()) == 0 {
 		// A spare need not have kept up for a while, because there will be no later chance.
 		if i := slices.IndexFunc(heirs, func(r Row) bool { return r.Spare && r.Registered }); i >= 0 {
@@ -62,14 +62,3 @@ func NextToYield(t Table) Change {
 
 // EnoughVoters returns the fewest voters whose quorum is as large as that of want voters.
 func EnoughVoters(want int) int { return want - want%2 }
-
-// HasFewVoters returns Standing.FewVoters after a change of the members. had is its value before,
-// and want is the desired number of voters. A cluster that is still growing, or whose voters an
-// operator has removed, does not count.
-func HasFewVoters(had bool, before, after kv.Membership, want int) bool {
-	demoted := func(m kv.Member) bool {
-		old, listed := before.Find(m.ID)
-		return listed && !old.Nonvoter && m.Nonvoter
-	}
-	return after.Voters() < EnoughVoters(want) && (had || slices.ContainsFunc(after.Members, demoted))
-}

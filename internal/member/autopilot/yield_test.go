@@ -3,8 +3,6 @@ package autopilot
 import (
 	"strings"
 	"testing"
-
-	"github.com/replkv/replkv/kv"
 )
 
 // rowsOf returns a table for a list such as "a:self,stops b:spare". The members are healthy voters
@@ -67,32 +65,11 @@ func TestWhoKeepsTheQuorum(t *testing.T) {
 	}
 }
 
-func TestHasFewVoters(t *testing.T) {
-	table := func(text string) (m kv.Membership) {
-		for _, r := range rowsOf(text) {
-			m.Members = append(m.Members, kv.Member{ID: r.ID, Nonvoter: !r.Voter})
-		}
-		return m
-	}
-	for _, c := range []struct {
-		had           bool
-		before, after string
-		voters        int
-		want          bool
-	}{
-		{false, "a b", "a b:spare", 3, true},
-		{false, "a b c", "a b c:spare", 3, false},
-		{false, "a b c", "a b c:spare", 5, true},
-		{true, "a b c:spare", "a b c", 5, true}, // a quorum of two is too small
-		{true, "a b c d:spare", "a b c d", 5, false},
-		{false, "a b", "a b:spare", 1, false},
-		{false, "a b", "a", 3, false},       // an operator's removal
-		{false, "a", "a b:spare", 3, false}, // a single store grows
-		{true, "a b:spare", "a", 3, true},
-		{true, "a b:spare", "a b", 3, false},
-	} {
-		if got := HasFewVoters(c.had, table(c.before), table(c.after), c.voters); got != c.want {
-			t.Errorf("%+v: got %v", c, got)
+func TestEnoughVoters(t *testing.T) {
+	for want := 2; want <= 9; want++ {
+		quorum := func(voters int) int { return voters/2 + 1 }
+		if n := EnoughVoters(want); quorum(n) != quorum(want) || quorum(n-1) == quorum(want) {
+			t.Errorf("%d voters are enough for %d", n, want)
 		}
 	}
 }

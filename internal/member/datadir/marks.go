@@ -10,7 +10,7 @@ type Mark string
 const (
 	AwaitsVoters Mark = "awaits-voters" // its cluster was restored, and has never had all its voters
 	NeverReady   Mark = "never-ready"   // it has not been ready since it joined, and was held at the latest look
-	FewVoters    Mark = "few-voters"    // voters have yielded their votes, and too few have taken their place
+	FewVoters    Mark = "few-voters"    // voters yield their votes, and too few have taken their place since
 	differed     Mark = "has-differed"  // see Dir.HasDiffered
 )
 

@@ -25,8 +25,8 @@ func (d *Dir) Found(bootstrap func(raft.Configuration) error) error {
 // FoundPromised is like Found, for the founding that the member has promised itself to. The next
 // Open could not work out its voters, so they are stored first.
 //
-// The member may vote at once. The founding is named after its directory, so no other directory can
-// have voted in its place.
+// The member may vote at once. The founding is named after its directory, so another directory can
+// vote in its place only after the cluster has replaced this one, and the members then refuse it.
 func (d *Dir) FoundPromised(voters []kv.Member, bootstrap func(raft.Configuration) error) error {
 	if err := d.SaveAddresses(voters); err != nil {
 		return err

@@ -294,6 +294,9 @@ func (m *members) promote(ctx context.Context, table kv.Membership, id string) (
 
 // giveVote turns a non-voter into a voter, if the cluster then has a quorum.
 func (m *members) giveVote(ctx context.Context, table kv.Membership, x kv.Member) (kv.Membership, error) {
+	if err := m.g.prepareVoter(ctx, table, x); err != nil {
+		return table, m.not(err)
+	}
 	if err := m.keepsQuorum(ctx, table, x.ID, ""); err != nil {
 		return table, err
 	}

@@ -138,6 +138,9 @@ func (g *Group) Annotate(to string, req *peerpb.CompareRequest, resp *peerpb.Com
 	resp.Stopping = g.standing.get().Stopping
 	resp.AvoidsLeading = g.cfg.AvoidLeading
 	resp.Zone = g.cfg.Zone
+	if index := req.GetYieldedAt(); index > 0 && g.isMember(to) {
+		g.noteYield(index)
+	}
 	if req.GetStopping() && g.isMember(to) {
 		g.peers.Stops(to)
 		wait.Wake(g.stir)

@@ -88,8 +88,7 @@ type Group struct {
 	formatDueSince func() time.Time // returns when FormatDue first held
 	leavingSince   func() time.Time // returns when this member first asked to leave
 
-	fewVoters wait.Lock     // held while Standing.FewVoters and its mark change; guards applied
-	applied   kv.Membership // the members before the next change
+	fewVoters fewVoters
 
 	hasAddressFile atomic.Bool // the directory may have the file; see addresses.go
 
@@ -105,7 +104,6 @@ func New(cfg Config) *Group {
 	g := &Group{cfg: cfg, settings: cfg.settings(), peers: tracker.New(cfg.Logger, cfg.ElectionTimeout, cfg.Busy), flush: wait.NewChore(), stir: make(chan struct{}, 1)}
 	g.members, g.environment, g.gate = newMembers(g), newEnvironment(&cfg, g), &gate{g: g}
 	g.formatDueSince = sync.OnceValue(time.Now)
-	g.fewVoters = wait.NewLock()
 	g.leavingSince = sync.OnceValue(time.Now)
 	g.standing.now.Store(firstStanding(&cfg))
 	g.loadFewVoters()
@@ -198,9 +196,7 @@ func (g *Group) Configured() (kv.Membership, error) {
 	if err != nil {
 		return table, err
 	}
-	if err := g.followVoters(table); err != nil { // a snapshot does not pass Configuring
-		g.cfg.Fatal(err)
-	}
+	g.countVoters(table)
 	old := g.table.Swap(&kv.Membership{Index: table.Index, Members: slices.Clone(table.Members)})
 	g.peers.Keep(table.Members, func(id string) bool {
 		if old == nil {

@@ -127,9 +127,6 @@ func (s *discovery) adopt(from transport.Identity, resp *peerpb.JoinResponse) er
 
 func (s *discovery) joined(from transport.Identity, resp *peerpb.JoinResponse) {
 	g := s.g
-	if err := g.joinFewVoters(resp.GetFewVoters()); err != nil {
-		g.cfg.Fatal(err)
-	}
 	g.hasAddressFile.Store(true)
 	g.trustAddresses(membersOf(resp.GetMembers()))
 	g.introduce() // lets the members in, so their addresses must be known

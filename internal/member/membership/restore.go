@@ -30,7 +30,8 @@ type Revival struct {
 	// Install makes raft begin with that state.
 	Install func(*store.Store) error
 	// CheckNotReplaced fails unless the archive shows that no restore has replaced this member's cluster.
-	CheckNotReplaced func(context.Context) error
+	// It returns until when none can.
+	CheckNotReplaced func(context.Context) (time.Time, error)
 }
 
 // restore is a call of Revival.Restore. It runs beside discovery, which must go on looking for

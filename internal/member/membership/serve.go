@@ -85,7 +85,6 @@ func (g *Group) Join(ctx context.Context, from transport.Identity, req *peerpb.J
 		Index:        table.Index,
 		Members:      message(table),
 		AwaitsVoters: g.lacksVoters() != nil && g.standing.get().Restored,
-		FewVoters:    g.standing.get().FewVoters,
 	}, nil
 }
 

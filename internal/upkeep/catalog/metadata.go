@@ -329,11 +329,11 @@ func (meta Metadata) Successor(t *TimelineObjects) string {
 }
 
 // HasNewerRestoreAttempt reports whether an automatic restore has acquired a child of the timeline
-// since the timeline's own newest owner record, and has elected no leader. The timeline's leader
-// then stores its record again, to show that it has not been replaced.
+// since the timeline's own newest owner record, has elected no leader, and is not retired. The
+// timeline's leader then stores its record again, to show that it has not been replaced.
 func (meta Metadata) HasNewerRestoreAttempt(timeline string) bool {
 	return slices.ContainsFunc(meta.children(timeline), func(child string) bool {
-		return !meta.hasHadLeader(child) && !meta.recordStoredAt(timeline).After(meta.recordStoredAt(child))
+		return !meta.Retired[child] && !meta.hasHadLeader(child) && !meta.recordStoredAt(timeline).After(meta.recordStoredAt(child))
 	})
 }
 

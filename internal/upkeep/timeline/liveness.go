@@ -137,16 +137,17 @@ func (w *writer) sweepLivenessMarkers(ctx context.Context) {
 	}
 }
 
-// CheckNotReplaced returns nil if no restore has replaced this cluster, and none can for
-// catalog.QuietPeriod. It relies on the same order as checkNotSuperseded.
-func (u *Uploader) CheckNotReplaced(ctx context.Context) error {
+// CheckNotReplaced fails unless no restore has replaced this cluster, and returns until when none
+// can. It relies on the same order as checkNotSuperseded.
+func (u *Uploader) CheckNotReplaced(ctx context.Context) (until time.Time, err error) {
 	if err := u.checkOwnerRecords(ctx); err != nil { // a cluster that has been replaced must leave no marker
-		return err
+		return until, err
 	}
+	until = time.Now().Add(catalog.QuietPeriod - livenessInterval)
 	if err := putLivenessMarker(ctx, u.bucket, newLivenessMarkerName()); err != nil {
-		return err
+		return until, err
 	}
-	return u.checkOwnerRecords(ctx)
+	return until, u.checkOwnerRecords(ctx)
 }
 
 // checkOwnerRecords returns an error unless a restore would still continue this cluster's timeline.
