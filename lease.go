@@ -112,8 +112,8 @@ func (db *DB) leaseState(ctx context.Context, name string, id LeaseID, keepAlive
 	if err == nil {
 		err = db.calls.Check(ctx)
 	}
-	if err == nil {
-		err = db.awaitMajority(ctx)
+	if err == nil && db.group.CheckMajority() != nil {
+		err = db.group.AwaitMajority(ctx, db.calls.Limit(ctx))
 	}
 	if err == nil && keepAlive { // a holder of a lock must not go on beside that of another cluster
 		err = db.group.CheckRivals(ctx)
@@ -125,6 +125,8 @@ func (db *DB) leaseState(ctx context.Context, name string, id LeaseID, keepAlive
 	s, over, err := db.leases.Calls(id, keepAlive).Do(ctx, limit, id)
 	if over {
 		err = db.node.Ended(ctx, limit)
+	} else if err == nil {
+		err = db.group.CheckMajority()
 	}
 	if errors.Is(err, ErrOverloaded) {
 		db.counts.overloaded.Add(1)

@@ -180,6 +180,15 @@ func (c *Cluster) leaveVotesTo(n int) (heirs []int) {
 	if err := c.deleteReplicas(voters...)(); !errors.Is(err, replkv.ErrNoSuccessor) {
 		c.t.Fatalf("Shutdown: %v, want ErrNoSuccessor", err)
 	}
+	var marked int
+	for _, i := range voters {
+		if _, err := c.in.At(i).FS.Stat("data/few-voters"); err == nil {
+			marked++
+		}
+	}
+	if marked < len(voters)-n { // if the demotions are interrupted, any of those may lead again
+		c.t.Errorf("%d of the former voters have the mark, but %d have voted until the end", marked, len(voters)-n)
+	}
 	return heirs
 }
 
@@ -214,6 +223,25 @@ func TestThreeOfFiveVotersServeNoCalls(t *testing.T) {
 			}
 			c.servesNoCalls(heirs[0], lease)
 		}
+
+		var waiting sync.WaitGroup // on a follower that becomes the leader
+		db := c.DB(heirs[0])
+		for call, do := range map[string]func() error{
+			"Set":           func() error { _, err := db.Set(t.Context(), "refused", nil); return err },
+			"Get":           func() error { _, err := db.Get(t.Context(), "first"); return err },
+			"KeepAliveOnce": func() error { _, err := db.KeepAliveOnce(t.Context(), lease); return err },
+		} {
+			waiting.Go(func() {
+				if do() == nil {
+					t.Errorf("a waiting %s has succeeded", call)
+				}
+			})
+		}
+		time.Sleep(time.Second)
+		if err := db.TransferLeadership(t.Context(), c.in.At(heirs[0]).ID); err != nil {
+			t.Error(err)
+		}
+		waiting.Wait()
 		c.writes(c.deploy(c.in.Add()), "later")
 		c.within(c.deploy(c.in.Add()), replkv.Healthy, "")
 	})

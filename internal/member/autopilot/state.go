@@ -88,8 +88,8 @@ type Standing struct {
 	// Restored is true if the cluster was restored from an archive, and has not had the desired
 	// number of voters yet. HadAllVoters is true once a new cluster has had that number.
 	Restored, HadAllVoters bool
-	// FewVoters is true if voters have yielded their votes, and fewer than EnoughVoters vote.
-	FewVoters bool
+	// Yielded is true from when voters yield their votes until EnoughVoters vote again.
+	Yielded bool
 
 	Gate           ReadinessGate
 	NotReadyReason string // why the readiness gate was closed at its latest check

@@ -15,8 +15,8 @@ import (
 // a complete archive and a restart, and a demotion needs neither. It is an ordinary change of
 // raft's configuration, so a voter that returns cannot take part in a second quorum.
 
-// Stays reports whether the member can be relied on once the stopping members are gone.
-func (r Row) Stays() bool {
+// stays reports whether the member can be relied on once the stopping members are gone.
+func (r Row) stays() bool {
 	return !r.Stopping && !r.Gone && !r.Failing && !r.Unproven && !r.DiskFull
 }
 
@@ -32,15 +32,15 @@ func (t Table) AllStop(voters []kv.Member) bool {
 // LosesQuorum reports whether the voters that stay are no majority.
 func (t Table) LosesQuorum() bool {
 	voters := t.voters()
-	return len(voters.filter(Row.Stays)) <= len(voters)/2
+	return len(voters.filter(Row.stays)) <= len(voters)/2
 }
 
 // NextToYield returns the next change that leaves all votes to members that stay, or zero if there
 // is none. As in NextChange, a leader that is to be demoted first transfers its leadership, so only
 // a leader that stays ever reduces the number of voters.
 func NextToYield(t Table) Change {
-	heirs := t.filter(func(r Row) bool { return r.Stays() && r.Healthy && (r.Self || !r.Behind) })
-	leaving := t.voters().filter(func(r Row) bool { return !r.Stays() })
+	heirs := t.filter(func(r Row) bool { return r.stays() && r.Healthy && (r.Self || !r.Behind) })
+	leaving := t.voters().filter(func(r Row) bool { return !r.stays() })
 	if len(heirs.voters()) == 0 {
 		// A spare need not have kept up for a while, because there will be no later chance.
 		if i := slices.IndexFunc(heirs, func(r Row) bool { return r.Spare && r.Registered }); i >= 0 {
@@ -51,7 +51,9 @@ func NextToYield(t Table) Change {
 	if self := leaving.filter(func(r Row) bool { return r.Self }); len(self) > 0 {
 		return Change{Kind: Demote, ID: self[0].ID}
 	}
-	if silent := leaving.filter(func(r Row) bool { return r.Gone || r.Failing || r.Unproven || r.DiskFull }); len(silent) > 0 {
+	if gone := leaving.filter(func(r Row) bool { return r.Gone }); len(gone) > 0 {
+		leaving = gone
+	} else if silent := leaving.filter(func(r Row) bool { return r.Failing || r.Unproven || r.DiskFull }); len(silent) > 0 {
 		leaving = silent // the others are needed to commit these demotions
 	}
 	if len(leaving) == 0 {

@@ -50,6 +50,8 @@ type Config struct {
 	// Vacancy lets the node replace a leader at once when its process has ended. It needs Will. Both may be nil.
 	Vacancy vacancy.Peers
 	Will    func() vacancy.Will
+	// CheckWrite returns an error while this leader must refuse the writes of callers. It may be nil.
+	CheckWrite func() error
 	// Stopping reports whether the member is shutting down. Only the log uses it, and it may be nil.
 	Stopping func() bool
 
@@ -116,6 +118,7 @@ func New(cfg Config) *Node {
 		cfg.Busy = busy.NewMeter(0, 0, nil)
 	}
 	n := &Node{cfg: cfg, down: make(chan struct{}), counting: wait.NewLock()}
+	n.seal.check = cfg.CheckWrite
 	n.leader = newLeaderWatch(n)
 	n.entries = newEntryQueue(n)
 	n.reads = newReads(n)

@@ -16,6 +16,7 @@ import (
 // are the batches with a session, whether they come from this member, from a remote client, or from
 // a non-voter.
 type seal struct {
+	check  func() error // see Config.CheckWrite
 	closed atomic.Bool
 	writes atomic.Int64 // that have passed the seal, and have no answer yet
 }
@@ -31,6 +32,11 @@ func (s *seal) submit(ctx context.Context, raw []byte, do func(context.Context, 
 	defer s.writes.Add(-1)
 	if s.closed.Load() {
 		return Answer{Err: notDone(errSealed)}
+	}
+	if s.check != nil {
+		if err := s.check(); err != nil {
+			return Answer{Err: notDone(err)}
+		}
 	}
 	return do(ctx, raw)
 }

@@ -27,7 +27,7 @@ import (
 // from its leader before the demotions, or before its own promotion.
 
 type fewVoters struct {
-	changing wait.Lock // guards the next two fields, the mark and Standing.FewVoters
+	changing wait.Lock // guards the next two fields, the mark and Standing.Yielded
 	voters   int       // in the state
 	markedAt uint64    // changes up to this index leave the mark alone
 
@@ -69,8 +69,7 @@ func (g *Group) countVoters(table kv.Membership) {
 }
 
 func (g *Group) markLocked(marked bool) {
-	few := marked && g.settings.Restores && g.fewVoters.voters < autopilot.EnoughVoters(g.cfg.Voters)
-	g.standing.change(func(s *autopilot.Standing) { s.FewVoters = few })
+	g.standing.change(func(s *autopilot.Standing) { s.Yielded = marked && g.settings.Restores })
 	if marked == g.cfg.Dir.Marked(datadir.FewVoters) {
 		return
 	}
@@ -137,10 +136,21 @@ func (p *proof) ended() bool {
 	}
 }
 
+// hasFewVoters reports whether the cluster is in this state. raft counts by the newest configuration
+// in its log, which may be neither applied nor committed.
+func (g *Group) hasFewVoters() bool {
+	if !g.standing.get().Yielded {
+		return false
+	}
+	applied, _ := g.Table()
+	return g.cfg.Node.Raft() == nil || min(applied.Voters(), len(g.cfg.Node.Voters())) < autopilot.EnoughVoters(g.cfg.Voters)
+}
+
 // CheckMajority returns a kv.ErrNoLeader if this member must serve no calls until more members
-// vote. A follower leaves that decision to its leader, whose Config.Voters may be lower.
+// vote. A follower leaves that decision to its leader, whose Config.Voters may be lower. It may
+// lead a moment later, so a call must check again when it is served.
 func (g *Group) CheckMajority() error {
-	if !g.standing.get().FewVoters {
+	if !g.hasFewVoters() {
 		return nil
 	}
 	if leader, _, self := g.cfg.Node.Leader(); leader != "" && !self {

@@ -1,7 +1,6 @@
 package membership
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -76,9 +75,6 @@ func (h *Handler) Forward(ctx context.Context, from transport.Identity, raw []by
 		if b, _ := command.DecodeBatch(raw); b.Session != command.NoSession && h.lacksVoters() != nil {
 			return nil, 0, wrap(kv.OutcomeNotDone, fmt.Errorf("%w: the restored cluster has too few voters", kv.ErrNoLeader))
 		}
-	}
-	if err := h.CheckMajority(); err != nil && !bytes.HasPrefix(raw, command.NoSession[:]) {
-		return nil, 0, wrap(kv.OutcomeNotDone, err)
 	}
 	a := h.cfg.Node.Submit(ctx, raw)
 	if errors.Is(a.Err, kv.ErrClosed) && h.cfg.Node.Sealed() { // the sender would take this member for unreachable

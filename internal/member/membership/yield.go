@@ -2,8 +2,11 @@ package membership
 
 import (
 	"context"
+	"fmt"
+	"slices"
 
 	"github.com/replkv/replkv/internal/base/dial"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/autopilot"
 	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
@@ -30,8 +33,13 @@ func (m *members) yield(ctx context.Context, table kv.Membership, id string) (_ 
 	if !g.manages() || !g.settings.Restores || !g.rows(table).LosesQuorum() {
 		return table, nil
 	}
+	var unmarked []string
 	for announced := false; err == nil; {
-		switch c := autopilot.NextToYield(g.rows(table)); {
+		rows := g.rows(table)
+		for i, r := range rows { // so that they are demoted first
+			rows[i].Gone = r.Gone || slices.Contains(unmarked, r.ID)
+		}
+		switch c := autopilot.NextToYield(rows); {
 		case c.Kind == autopilot.PromoteSpare:
 			spare, _ := table.Find(c.ID)
 			table, err = m.giveVote(ctx, table, spare)
@@ -42,7 +50,7 @@ func (m *members) yield(ctx context.Context, table kv.Membership, id string) (_ 
 			err = m.not(kv.ErrNoLeader)
 		case !announced:
 			announced = true
-			err = g.announceYield(ctx, table)
+			unmarked, err = g.announceYield(ctx, table)
 		default:
 			if table, err = m.demote(ctx, table, c.ID); err == nil {
 				g.cfg.Logger.Warn("made a voter a spare without a successor, so that the others keep a quorum", "peer", c.ID)
@@ -52,15 +60,24 @@ func (m *members) yield(ctx context.Context, table kv.Membership, id string) (_ 
 	return table, err
 }
 
-// announceYield marks this leader and the other voters that stay, before any vote is yielded.
-func (g *Group) announceYield(ctx context.Context, table kv.Membership) error {
+// announceYield marks all voters, and returns those that it cannot reach. The stopping ones need the
+// mark too, because the demotions may be interrupted. It fails unless the unmarked voters can be
+// demoted before the voters are too few.
+func (g *Group) announceYield(ctx context.Context, table kv.Membership) (unmarked []string, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, g.allows(timeouts.LastLook))
+	defer cancel()
 	g.noteYield(table.Index)
-	for _, r := range g.rows(table) {
-		if x, _ := table.Find(r.ID); r.Voter && !r.Self && r.Stays() {
-			if err := g.tellOfYield(ctx, table, x); err != nil {
-				return wrap(kv.OutcomeNotDone, err)
-			}
+	others := slices.DeleteFunc(g.rows(table), func(r autopilot.Row) bool { return r.Self || !r.Voter })
+	for i, told := range wait.All(others, func(r autopilot.Row) bool {
+		x, _ := table.Find(r.ID)
+		return !r.Gone && !r.Failing && g.tellOfYield(ctx, table, x) == nil
+	}) {
+		if !told {
+			unmarked = append(unmarked, others[i].ID)
 		}
 	}
-	return context.Cause(g.cfg.Ctx) // the member stops if it cannot write the mark
+	if len(unmarked) > 1 && table.Voters()-len(unmarked)+1 < autopilot.EnoughVoters(g.cfg.Voters) {
+		return nil, wrap(kv.OutcomeNotDone, fmt.Errorf("%w: the voters %v do not answer", kv.ErrUnsafeChange, unmarked))
+	}
+	return unmarked, context.Cause(g.cfg.Ctx) // the member stops if it cannot write the mark
 }

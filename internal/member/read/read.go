@@ -28,6 +28,7 @@ type Config struct {
 	Calls   *call.Calls
 	Dir     *datadir.Dir
 	Node    *consensus.Node
+	Group   Group
 	Workers *wait.Pool // runs reads that may wait for the disk
 
 	// Serving is done once the member refuses calls, and Stopped returns their error.
@@ -35,10 +36,15 @@ type Config struct {
 	Stopped func() error
 	// Failed is told of each error of a read from the disk.
 	Failed func(error)
-	// AwaitMajority waits while this member's voters are too few to confirm a read.
-	AwaitMajority func(context.Context) error
 	// Replaced returns a channel that is closed when the present state has been replaced.
 	Replaced func() <-chan struct{}
+}
+
+// A Group knows whether this member leads too few voters to confirm a read. *membership.Group
+// implements it.
+type Group interface {
+	CheckMajority() error
+	AwaitMajority(ctx, limit context.Context) error
 }
 
 // Reader is shared by the reads on one member.
@@ -94,11 +100,23 @@ func (r *Reader) barrier(ctx context.Context, o *kv.ReadOptions) error {
 			return err
 		}
 	}
-	if AcceptsAnyAge(o) || (o.MaxStaleness > 0 && r.cfg.Node.Fresh(o.MaxStaleness)) {
+	if AcceptsAnyAge(o) {
 		return nil
 	}
-	if err := r.cfg.AwaitMajority(ctx); err != nil || (o.MaxStaleness == 0 && r.cfg.Node.UpToDate()) {
-		return err
+	for {
+		if err := r.confirm(ctx, o); err != nil || r.cfg.Group.CheckMajority() == nil {
+			return err
+		}
+		if err := r.cfg.Group.AwaitMajority(ctx, r.cfg.Calls.Limit(ctx)); err != nil {
+			return err
+		}
+	}
+}
+
+// confirm waits until the leader has confirmed that the state is recent enough.
+func (r *Reader) confirm(ctx context.Context, o *kv.ReadOptions) error {
+	if (o.MaxStaleness == 0 && r.cfg.Node.UpToDate()) || (o.MaxStaleness > 0 && r.cfg.Node.Fresh(o.MaxStaleness)) {
+		return nil
 	}
 	return r.cfg.Node.Barrier(ctx, r.cfg.Calls.Limit(ctx))
 }
