@@ -112,8 +112,9 @@ func (db *DB) leaseState(ctx context.Context, name string, id LeaseID, keepAlive
 	if err == nil {
 		err = db.calls.Check(ctx)
 	}
-	if err == nil && db.group.CheckMajority() != nil {
-		err = db.group.AwaitMajority(ctx, db.calls.Limit(ctx))
+	limit := db.calls.Limit(ctx)
+	if err == nil {
+		err = db.group.AwaitMajority(ctx, limit)
 	}
 	if err == nil && keepAlive { // a holder of a lock must not go on beside that of another cluster
 		err = db.group.CheckRivals(ctx)
@@ -121,7 +122,6 @@ func (db *DB) leaseState(ctx context.Context, name string, id LeaseID, keepAlive
 	if err != nil {
 		return lease.State{}, db.calls.Wrap(name, OutcomeNotDone, err)
 	}
-	limit := db.calls.Limit(ctx)
 	s, over, err := db.leases.Calls(id, keepAlive).Do(ctx, limit, id)
 	if over {
 		err = db.node.Ended(ctx, limit)

@@ -78,7 +78,8 @@ func (c *Cluster) servesNoCalls(i int, lease replkv.LeaseID) {
 	_, writeErr := db.Set(ctx, "refused", nil)
 	_, readErr := db.Get(ctx, "first")
 	_, leaseErr := db.KeepAliveOnce(ctx, lease)
-	for call, err := range map[string]error{"Set": writeErr, "Get": readErr, "KeepAlive": leaseErr} {
+	_, staleErr := db.Get(ctx, "first", replkv.MaxStaleness(time.Minute))
+	for call, err := range map[string]error{"Set": writeErr, "Get with MaxStaleness": staleErr, "Get": readErr, "KeepAlive": leaseErr} {
 		if !errors.Is(err, replkv.ErrNoLeader) && !errors.Is(err, context.DeadlineExceeded) {
 			c.t.Errorf("%s through member %d: %v, want it to wait in vain", call, i, err)
 		}

@@ -165,7 +165,7 @@ func (g *Group) Succeeded(ctx context.Context) bool {
 	}
 	// A leader serves a read only once it has applied the entries of earlier terms. A leader of too few
 	// voters serves none, but has done so for its demotions.
-	if !g.hasFewVoters() && g.cfg.Dir.Denies(condition.Grade.MayApply) == nil && g.cfg.Node.Barrier(ctx, ctx) != nil {
+	if !g.HasFewVoters() && g.cfg.Dir.Denies(condition.Grade.MayApply) == nil && g.cfg.Node.Barrier(ctx, ctx) != nil {
 		return false
 	}
 	p := g.conditionOf(ctx, kv.Member{ID: id, Addr: addr})

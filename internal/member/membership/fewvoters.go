@@ -136,9 +136,9 @@ func (p *proof) ended() bool {
 	}
 }
 
-// hasFewVoters reports whether the cluster is in this state. raft counts by the newest configuration
+// HasFewVoters reports whether the cluster is in this state. raft counts by the newest configuration
 // in its log, which may be neither applied nor committed.
-func (g *Group) hasFewVoters() bool {
+func (g *Group) HasFewVoters() bool {
 	if !g.standing.get().Yielded {
 		return false
 	}
@@ -150,7 +150,7 @@ func (g *Group) hasFewVoters() bool {
 // vote. A follower leaves that decision to its leader, whose Config.Voters may be lower. It may
 // lead a moment later, so a call must check again when it is served.
 func (g *Group) CheckMajority() error {
-	if !g.hasFewVoters() {
+	if !g.HasFewVoters() {
 		return nil
 	}
 	if leader, _, self := g.cfg.Node.Leader(); leader != "" && !self {

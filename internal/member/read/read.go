@@ -43,6 +43,7 @@ type Config struct {
 // A Group knows whether this member leads too few voters to confirm a read. *membership.Group
 // implements it.
 type Group interface {
+	HasFewVoters() bool
 	CheckMajority() error
 	AwaitMajority(ctx, limit context.Context) error
 }
@@ -100,25 +101,21 @@ func (r *Reader) barrier(ctx context.Context, o *kv.ReadOptions) error {
 			return err
 		}
 	}
-	if AcceptsAnyAge(o) {
+	switch {
+	case AcceptsAnyAge(o):
+		return nil
+	case r.cfg.Group.HasFewVoters(): // what such voters have confirmed proves nothing
+	case o.MaxStaleness == 0 && r.cfg.Node.UpToDate(), o.MaxStaleness > 0 && r.cfg.Node.Fresh(o.MaxStaleness):
 		return nil
 	}
-	for {
-		if err := r.confirm(ctx, o); err != nil || r.cfg.Group.CheckMajority() == nil {
+	for limit := r.cfg.Calls.Limit(ctx); ; {
+		if err := r.cfg.Node.Barrier(ctx, limit); err != nil || r.cfg.Group.CheckMajority() == nil {
 			return err
 		}
-		if err := r.cfg.Group.AwaitMajority(ctx, r.cfg.Calls.Limit(ctx)); err != nil {
+		if err := r.cfg.Group.AwaitMajority(ctx, limit); err != nil {
 			return err
 		}
 	}
-}
-
-// confirm waits until the leader has confirmed that the state is recent enough.
-func (r *Reader) confirm(ctx context.Context, o *kv.ReadOptions) error {
-	if (o.MaxStaleness == 0 && r.cfg.Node.UpToDate()) || (o.MaxStaleness > 0 && r.cfg.Node.Fresh(o.MaxStaleness)) {
-		return nil
-	}
-	return r.cfg.Node.Barrier(ctx, r.cfg.Calls.Limit(ctx))
 }
 
 // CheckOptions returns an ErrInvalidArgument for options that no read accepts.
