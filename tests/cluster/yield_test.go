@@ -99,23 +99,21 @@ func (c *Cluster) grantsForAnHour(i int) replkv.LeaseID {
 }
 
 func TestNewcomerWhileAllVotersStop(t *testing.T) {
+	sweep.Heavy(t)
 	const never = time.Hour
 	for name, test := range map[string]struct {
-		voters         int
-		outage         time.Duration // of the bucket, from the stop on
-		first, others  time.Duration // when the new replicas start; never means after the stop
-		heavy, orderly bool          // orderly: each Shutdown returns nil
+		voters        int
+		outage        time.Duration // of the bucket, from the stop on
+		first, others time.Duration // when the new replicas start; never means after the stop
+		orderly       bool          // each Shutdown returns nil
 	}{
 		"the others follow":                {voters: 3, outage: time.Second, first: 500 * time.Millisecond, others: 8 * time.Second, orderly: true},
 		"the others are late":              {voters: 3, outage: 6 * time.Second, first: 2 * time.Second, others: never},
-		"the archive lacks a write":        {voters: 3, outage: time.Minute, first: 2 * time.Second, others: never, heavy: true},
-		"it has no time to become a voter": {voters: 3, outage: time.Minute, first: 28500 * time.Millisecond, others: never, heavy: true},
-		"five voters":                      {voters: 5, outage: time.Second, first: 500 * time.Millisecond, others: never, heavy: true},
+		"the archive lacks a write":        {voters: 3, outage: time.Minute, first: 2 * time.Second, others: never},
+		"it has no time to become a voter": {voters: 3, outage: time.Minute, first: 28500 * time.Millisecond, others: never},
+		"five voters":                      {voters: 5, outage: time.Second, first: 500 * time.Millisecond, others: never},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if test.heavy {
-				sweep.Heavy(t)
-			}
 			withVoters(t, test.voters, func(t *testing.T, c *Cluster, b *membucket.Bucket) {
 				var old, fresh []int
 				for i := range test.voters {
