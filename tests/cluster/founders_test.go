@@ -37,6 +37,7 @@ func loseFounder(t *testing.T) (c *Cluster, lost int) {
 			return c, lost
 		}
 		c.kill((lost+1)%3, (lost+2)%3)
+		c.in.At(lost).Out = true
 	}
 	t.Fatal("the format was always raised first")
 	return nil, 0
