@@ -40,8 +40,17 @@ type keeper struct {
 }
 
 func startKeeper(o GuardOptions, failed *failure) *keeper {
-	k := &keeper{floor: o.Floor, applied: o.Applied, deadline: o.Deadline, failed: failed, worker: startWorker(failed),
-		changed: make(chan struct{}, 1), quit: make(chan struct{}), ended: make(chan struct{}), released: make(chan struct{})}
+	k := &keeper{
+		floor:    o.Floor,
+		applied:  o.Applied,
+		deadline: o.Deadline,
+		failed:   failed,
+		worker:   startWorker(failed),
+		changed:  make(chan struct{}, 1),
+		quit:     make(chan struct{}),
+		ended:    make(chan struct{}),
+		released: make(chan struct{}),
+	}
 	if k.applied == nil {
 		k.applied = func() uint64 { return 0 }
 	}
