@@ -1,0 +1,48 @@
+package main
+
+// A store must come back by itself, and with its data, however its processes begin and end. replkv
+// has had each of these bugs.
+var ofLifecycles = []mutant{
+	{
+		name: "a member that joins during the last upload is left without a quorum",
+		file: "internal/member/membership/departure.go",
+		old:  "return g.settings.Restores && g.Stopping()",
+		new:  "return false",
+		by:   trial{profile: "lifecycle", why: `.`},
+	},
+	{
+		name: "a single store begins empty after one read error",
+		file: "archive.go",
+		old:  "&& !owner.Abandoned {\n\t\treturn archiveStart{}, err",
+		new:  "&& !owner.Abandoned {\n\t\treturn archiveStart{}, nil",
+		by:   trial{profile: "lifecycle", why: `.`},
+	},
+	{
+		name: "a founder that loses its disk in the first moments is refused for good",
+		file: "internal/member/membership/upgrade.go",
+		old:  "case who.From == x.ID && g.replacesFounder(who, resp):",
+		new:  "case false:",
+		by:   trial{profile: "lifecycle", why: `.`},
+	},
+	{
+		name: "a sole voter's Close does not upload its last writes",
+		file: "close.go",
+		old:  "case db.uploader == nil || db.abandoned.Load():",
+		new:  "case true:",
+		by:   trial{profile: "lifecycle", why: `.`},
+	},
+	{
+		name: "a deferred Close cuts off the handover of ShutdownWith",
+		file: "close.go",
+		old:  "waited := db.awaitDrain()",
+		new:  "waited := false",
+		by:   trial{profile: "lifecycle", why: `.`},
+	},
+	{
+		name: "a restore omits the late uploads of a historical timeline",
+		file: "internal/upkeep/timeline/growth.go",
+		old:  "return !l.Extent.Partial && l.Unchanged()",
+		new:  "return true",
+		by:   trial{profile: "lifecycle", why: `.`},
+	},
+}
