@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/replkv/replkv/tests/sim/lifecycle"
 	"github.com/replkv/replkv/tests/sim/workload"
 )
 
@@ -76,23 +77,7 @@ const (
 	countWrongDeploys = "first deploys with a wrong image"
 	countFailedStops  = "errors from Shutdown"
 
-	countKillsOfAll       = "lives ended by SIGKILL"
-	countCleanStops       = "lives in which every Shutdown returned nil"
-	countMajoritiesFirst  = "lives that lost their majority first"
-	countEarlyLosses      = "lives that ended at their first healthy moment"
-	countGraces           = "lives that ended within the grace for outages"
-	countBesideDead       = "restores beside dead addresses"
-	countSomeRestores     = "restores after 4 to 8 losses without a base"
-	countManyRestores     = "restores after more than 8 losses without a base"
-	countDisklessRollouts = "rollouts within a life"
-	countBucketOutages    = "outages of the bucket"
-	countBases            = "bases finished"
-	countLeaderlessBases  = "bases begun without a quorum"
-	countPrunedBases      = "bases deleted"
-	countRefusedDeletes   = "deletes refused"
-	countResets           = "calls that were reset"
-	countWritesKept       = "writes found after a restore"
-	countWritesLost       = "writes lost within the bound"
+	countResets = "calls that were reset"
 )
 
 // sometimes lists events that must have happened in a long run with many seeds. If one has not,
@@ -103,7 +88,7 @@ var sometimes = []string{
 	workload.CountLocks, workload.CountSessions, workload.CountExpired, workload.CountKept, countForced, countAgain, countSnapshotAgain, workload.CountDone, countDemoted, countStalls,
 	countSwapped, countCrashInVote, countRaised, countNotRaised, countRolledBack, countOutages, countRotted, countPlanted, countArchiveHangs,
 	countFoundings, countRejoined, countHandedOn, countDropped, countArchiveRivals, countArchiveLosses, countArchiveAlarms, countArchiveTrusted,
-	countGrown, countReplaysCut, rollOutStep.name, drainStep.name, countKillsOfAll, countCleanStops, countEarlyLosses, countWritesKept,
+	countGrown, countReplaysCut, rollOutStep.name, drainStep.name, lifecycle.CountLives,
 	countResets, workload.CountTold, workload.CountMirrors, workload.CountJobs,
 }
 
@@ -136,6 +121,9 @@ func (c Coverage) Missing(seeds int) (missing []string) {
 		for _, h := range harms {
 			names = append(names, h.name)
 		}
+	}
+	if c[lifecycle.CountLives] >= ManySeeds {
+		names = append(names, lifecycle.Events()...)
 	}
 	for _, name := range names {
 		if c[name] == 0 && !slices.Contains(missing, name) {

@@ -52,9 +52,9 @@ const (
 	streamLifetimes
 	streamOrchestrator
 	streamSteps
-	streamDiskless
-	streamProvider
-	streamLedger
+	_ // these three are free
+	_
+	_
 	streamLayers
 	streamResets
 	streamPeaks
@@ -78,7 +78,7 @@ func newPlan(cfg Config) (plan, error) {
 		p.history = time.Duration(1+rng.IntN(10)) * time.Second
 	}
 	p.profile = profiles[rng.IntN(len(profiles))]
-	if cfg.Profile == ProfileReplicas || cfg.Profile == ProfileOrchestrator || cfg.Profile == ProfileDiskless {
+	if cfg.Profile == ProfileReplicas || cfg.Profile == ProfileOrchestrator || cfg.Profile == ProfileLifecycle {
 		p.profile = profile{name: cfg.Profile}
 	} else if cfg.Profile != "" {
 		var ok bool

@@ -44,7 +44,7 @@ func profileOf(name string) (profile, bool) {
 }
 
 // ProfileInSoak returns the profile of a seed in a long run. It gives a quarter of the seeds to the operator of replicas,
-// an eighth to the orchestrator and a sixteenth to diskless clusters, because no seed chooses those by itself.
+// an eighth to the orchestrator and a sixteenth to whole lives, because no seed chooses those by itself.
 func ProfileInSoak(seed uint64) string {
 	switch seed % 16 {
 	case 0, 4, 8, 12:
@@ -52,7 +52,7 @@ func ProfileInSoak(seed uint64) string {
 	case 2, 10:
 		return ProfileOrchestrator
 	case 6:
-		return ProfileDiskless
+		return ProfileLifecycle
 	}
 	return ""
 }

@@ -4,23 +4,41 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/replkv/replkv/tests/sim/lifecycle"
 )
 
 // again returns two commands. The first runs the seed again, which usually reproduces the failure.
 // The second replays the run exactly.
 func (r *run) again() string {
-	s := fmt.Sprintf("REPLKV_SIM_SEED=%d REPLKV_SIM_LENGTH=%v", r.cfg.Seed, r.cfg.Length)
-	if r.cfg.Profile != "" {
-		s += fmt.Sprintf(" REPLKV_SIM_PROFILE=%q", r.cfg.Profile)
+	env := fmt.Sprintf("REPLKV_SIM_SEED=%d", r.cfg.Seed)
+	flags := fmt.Sprintf("-seed %d", r.cfg.Seed)
+	add := func(name, value string) {
+		env += fmt.Sprintf(" REPLKV_SIM_%s=%s", strings.ToUpper(name), value)
+		flags += fmt.Sprintf(" -%s %s", name, value)
 	}
-	s += " go -C tests/sim test -run '^TestSim$' ."
-	repeat := fmt.Sprintf("go -C tests/sim run ./cmd/replay -seed %d -length %v", r.cfg.Seed, r.cfg.Length)
-	if r.cfg.Profile != "" {
-		repeat += fmt.Sprintf(" -profile %q", r.cfg.Profile)
+	if r.cfg.Length != DefaultLength {
+		add("length", r.cfg.Length.String())
 	}
-	return s + "\nor, if that passes: " + repeat + " (it gives the same result each time; -schedule with any word selects another order)"
+	if r.cfg.Profile != "" {
+		add("profile", strconv.Quote(r.cfg.Profile))
+	}
+	if r.cfg.Steps != nil {
+		add("steps", formatSteps(r.cfg.Steps))
+	}
+	return env + " go -C tests/sim test -run '^TestSim$' .\nor, if that passes: go -C tests/sim run ./cmd/replay " + flags +
+		" (it gives the same result each time; -schedule with any word selects another order)"
+}
+
+// settings returns what the seed has chosen.
+func (r *run) settings() fmt.Stringer {
+	if r.cfg.Profile == ProfileLifecycle {
+		return lifecycle.NewPlan(r.cfg.Seed)
+	}
+	return &r.plan
 }
 
 // maxShown limits how much of a timeline is printed. The report file contains all of it.
@@ -30,13 +48,13 @@ const maxShown = 60_000
 func (r *run) report(t *testing.T) {
 	t.Helper()
 	if !r.failed() {
-		t.Logf("seed %d: %v: %v", r.cfg.Seed, &r.plan, r.cover.by)
+		t.Logf("seed %d: %v: %v", r.cfg.Seed, r.settings(), r.cover.by)
 		if !r.cfg.Keep {
 			return
 		}
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "seed %d: %v\nAgain: %s\n", r.cfg.Seed, &r.plan, r.again())
+	fmt.Fprintf(&b, "seed %d: %v\nAgain: %s\n", r.cfg.Seed, r.settings(), r.again())
 	for _, f := range r.failures {
 		fmt.Fprintf(&b, "FAILED: %s\n", f)
 	}
@@ -51,6 +69,10 @@ func (r *run) report(t *testing.T) {
 	}
 	if !r.failed() {
 		t.Logf("the report is in %s", name)
+		return
+	}
+	if r.cfg.Profile == ProfileLifecycle { // the logs of a whole life would bury its steps
+		t.Errorf("%s\n%s\nWith the members' logs: %s", head, r.log.all("nemesis"), name)
 		return
 	}
 	timeline := r.log.all("")

@@ -18,6 +18,7 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/internal/testkit/membucket"
+	"github.com/replkv/replkv/tests/sim/lifecycle"
 	"github.com/replkv/replkv/tests/sim/workload"
 )
 
@@ -28,6 +29,7 @@ type Config struct {
 	Profile string        // profile of the faults; "" means that the seed selects one
 	Out     string        // directory for reports; "" means the system's temporary directory
 	Keep    bool          // also write reports for runs that passed
+	Steps   []int         // the positions of the steps that ProfileLifecycle takes; nil means all, and shrinks a failure
 }
 
 // DefaultLength is long enough for a dozen elections, and takes about a second of real time.
@@ -45,6 +47,7 @@ type run struct {
 	remotes *remotes
 	leaders leaders
 	bucket  membucket.Bucket
+	life    lifecycle.Result
 
 	mu       sync.Mutex // protects the field below
 	failures []string
@@ -72,7 +75,7 @@ func Run(t *testing.T, cfg Config) Coverage {
 		r.load.Check()
 	}
 	r.checkElections()
-	r.report(t)
+	r.shrink(t).report(t)
 	return r.cover.by
 }
 
@@ -90,7 +93,7 @@ func (r *run) bubble(t *testing.T) {
 			return
 		}
 		ended := strings.Contains(fmt.Sprint(p), "main bubble goroutine has exited")
-		if !ended || r.nemesis == nil || !r.nemesis.stranded {
+		if stranded := r.life.DiskFailed || r.nemesis != nil && r.nemesis.stranded; !ended || !stranded {
 			r.fail("leaked goroutines: %v\n%s", p, leftGoroutines())
 		}
 	}()
@@ -102,8 +105,8 @@ func (r *run) bubble(t *testing.T) {
 			inside = newOperator(r).inside
 		case ProfileOrchestrator:
 			inside = newOrchestrator(r).inside
-		case ProfileDiskless:
-			inside = newDiskless(r).inside
+		case ProfileLifecycle:
+			inside = r.live
 		}
 		if err := inside(); err != nil {
 			r.fail("%v", err)

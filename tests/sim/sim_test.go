@@ -1,9 +1,11 @@
 package sim
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"os"
 	"runtime/debug"
 	"strconv"
@@ -14,10 +16,22 @@ import (
 	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
+// TestMain keeps the simulated names from reaching a real name server.
+func TestMain(m *testing.M) {
+	net.DefaultResolver = &net.Resolver{
+		PreferGo: true,
+		Dial: func(context.Context, string, string) (net.Conn, error) {
+			panic("the simulation has asked a real name server")
+		},
+	}
+	m.Run()
+}
+
 // TestSim runs some fixed seeds and a random one. These environment variables change what it does:
 //   - REPLKV_SIM_SEED=n runs only seed n. REPLKV_SIM_SEEDS=a-b runs seeds a to b.
 //   - REPLKV_SIM_LENGTH=1m sets the virtual time per run.
 //   - REPLKV_SIM_PROFILE selects a profile of faults.
+//   - REPLKV_SIM_STEPS=0,2,5 takes only these steps of the profile lifecycle.
 //   - REPLKV_SIM_OUT is a directory for reports. If REPLKV_SIM_KEEP is set, seeds that pass are
 //     reported, too.
 //   - REPLKV_SIM_COVERAGE is a file for the event counts.
@@ -37,6 +51,11 @@ func TestSim(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	steps, err := ParseSteps(os.Getenv("REPLKV_SIM_STEPS"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg.Steps = steps
 	all := Coverage{}
 	for _, seed := range seeds {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"github.com/replkv/replkv"
 )
 
-// maxLines limits how many lines are kept per run.
+// maxLines limits how many lines of the members are kept per run.
 const maxLines = 50_000
 
 // timeline records what happened, in virtual time.
@@ -33,7 +33,7 @@ func (l line) String() string { return fmt.Sprintf("%9.3fs %-8s %s", l.at.Second
 func (l *timeline) add(who, format string, args ...any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.lines) < maxLines {
+	if len(l.lines) < maxLines || who == "nemesis" {
 		l.lines = append(l.lines, line{time.Since(l.began), who, fmt.Sprintf(format, args...)})
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 	"sync"
+
+	"github.com/replkv/replkv/internal/bridge/hook"
 )
 
 // Name stands for the members that a Registry lists.
@@ -40,6 +42,9 @@ func (r *Registry) Distort(answer func(asker string, listed []string) []string) 
 	defer r.mu.Unlock()
 	r.answer = answer
 }
+
+// For returns the name server as the member at addr sees it.
+func (r *Registry) For(addr string) hook.Names { return resolver{r, addr} }
 
 // resolver implements hook.Names for the member at addr.
 type resolver struct {

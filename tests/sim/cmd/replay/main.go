@@ -31,6 +31,7 @@ func main() {
 	flag.IntVar(&r.times, "times", 2, "how often to run each seed")
 	flag.StringVar(&r.schedule, "schedule", "", "any word; each one leads to a different order of goroutines")
 	flag.StringVar(&r.profile, "profile", "", "profile of faults")
+	flag.StringVar(&r.steps, "steps", "", "positions of the steps that the profile lifecycle takes, separated by commas (default: all)")
 	flag.StringVar(&r.out, "out", "", "directory for the reports of all runs (default: none are kept)")
 	flag.Parse()
 	if err := r.run(); err != nil {
@@ -40,10 +41,10 @@ func main() {
 }
 
 type replay struct {
-	seeds, schedule, profile, out string
-	length                        time.Duration
-	times                         int
-	binary                        string
+	seeds, schedule, profile, steps, out string
+	length                               time.Duration
+	times                                int
+	binary                               string
 }
 
 func (r *replay) run() error {
@@ -132,6 +133,7 @@ func (r *replay) once(seed string, i int) (string, error) {
 	cmd.Dir, cmd.Args = out, []string{"sim.test", "-test.run", "^TestSim$", "-test.v"}
 	cmd.Env = append([]string{"TZ=UTC", "REPLKV_SIM_TRACE=1", "REPLKV_SIM_OUT=.", "REPLKV_SIM_KEEP=1", "REPLKV_SIM_SEED=" + seed,
 		"REPLKV_SIM_LENGTH=" + r.length.String(), "REPLKV_SIM_PROFILE=" + r.profile, "REPLKV_SIM_SCHEDULE=" + r.schedule}, overlay.Env...)
+	cmd.Env = append(cmd.Env, "REPLKV_SIM_STEPS="+r.steps)
 	b, err := cmd.CombinedOutput()
 	trace := string(traceLine.Find(b))
 	if err == nil && trace == "" {

@@ -1,0 +1,370 @@
+package lifecycle
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/replkv/replkv"
+)
+
+// lineage names a history. Each restore begins a new one.
+type lineage = [16]byte
+
+const (
+	writePrefix    = "write/"
+	registerPrefix = "register/"
+	shortTTL       = 10 * second
+)
+
+// write is one call of the application. It creates a key of its own, so the data shows which writes it contains, and in
+// which order. Unless that key has a TTL, the same transaction sets or deletes a register.
+type write struct {
+	key      string
+	register string
+	value    string // "" deletes the register
+	ttl      time.Duration
+	by       string
+	began    time.Time
+	refused  bool // its error said that it was not done
+
+	// The fields below are set once a caller has seen the write, in its answer or in the data.
+	revision replkv.Revision
+	acked    time.Time
+	lineage  lineage // in which it was seen last
+	archived string  // why the archive must have it, or ""
+	landmark bool    // the archive can restore the moment before it, once it has the write
+	waived   bool    // a person has chosen a history that may lack it
+	gone     bool    // an audit has found that it is lost, as the manual allows
+}
+
+func (w *write) String() string {
+	return fmt.Sprintf("%s (through %s, revision %d)", w.key, w.by, w.revision)
+}
+
+// standing reports whether a caller has seen the write, and may still count on it.
+func (w *write) standing() bool {
+	return w.revision != 0 && !w.waived && !w.gone && (w.ttl == 0 || time.Since(w.began) < w.ttl)
+}
+
+func everyWrite(*write) bool   { return true }
+func isArchived(w *write) bool { return w.archived != "" }
+
+// ledger records the writes and what was promised about them, and judges data. It is safe for concurrent use.
+type ledger struct {
+	site   *site
+	noTTLs atomic.Bool
+
+	mu      sync.Mutex // protects the fields below, and those of the writes
+	writes  []*write
+	pending []*write              // have a revision, and may lack a promise
+	exposed map[lineage]bool      // may lose the writes that the archive need not have
+	trusted map[lineage]time.Time // since when each has been healthy
+}
+
+func newLedger(s *site) *ledger {
+	return &ledger{
+		site:    s,
+		exposed: map[lineage]bool{},
+		trusted: map[lineage]time.Time{},
+	}
+}
+
+// write makes a call through a process, which may be nil. It reports whether the call was acknowledged.
+func (l *ledger) write(p *process, d *dice, ttl time.Duration) bool {
+	if p == nil || p.db.Load() == nil {
+		return false
+	}
+	w, err := l.call(p.ctx, p.db.Load(), p.id, d, ttl)
+	history := p.lineage()
+	if err != nil || p.dead() { // the answer of a dead process is heard by nobody
+		return false
+	}
+	l.acknowledge(w, history)
+	return true
+}
+
+// answer is a write, with the revision that its call has returned.
+type answer struct {
+	*write
+	returned replkv.Revision
+}
+
+func (l *ledger) call(ctx context.Context, store replkv.KV, by string, d *dice, ttl time.Duration) (answer, error) {
+	w := &write{by: by, began: time.Now()}
+	l.mu.Lock()
+	w.key = fmt.Sprint(writePrefix, len(l.writes))
+	ops := []replkv.Op{replkv.SetOp(w.key, nil)}
+	if ttl > 0 && !l.noTTLs.Load() {
+		w.ttl = ttl
+	} else if w.register = fmt.Sprint(registerPrefix, d.intN(4)); d.percent(25) {
+		ops = append(ops, replkv.DeleteOp(replkv.Key(w.register)))
+	} else {
+		w.value = w.key
+		ops = append(ops, replkv.SetOp(w.register, []byte(w.value)))
+	}
+	l.writes = append(l.writes, w)
+	l.mu.Unlock()
+	var result replkv.TxnResult
+	var err error
+	if w.ttl > 0 {
+		result.Revision, err = store.Set(ctx, w.key, nil, replkv.TTL(w.ttl))
+	} else {
+		result, err = store.Txn(ctx, replkv.Txn{Then: ops})
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	w.refused = err != nil && ctx.Err() == nil && replkv.OutcomeOf(err) == replkv.OutcomeNotDone
+	return answer{w, result.Revision}, err
+}
+
+func (l *ledger) acknowledge(a answer, history lineage) {
+	l.site.Count(countWrites)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if a.revision == 0 { // an audit may have been faster
+		l.seeLocked(a.write, a.returned, history)
+		since, trusted := l.trusted[history]
+		a.landmark = trusted && a.began.Sub(since) > ms
+	}
+}
+
+func (l *ledger) seeLocked(w *write, revision replkv.Revision, history lineage) {
+	w.revision = revision
+	w.acked = time.Now()
+	w.lineage = history
+	l.pending = append(l.pending, w)
+}
+
+// promise records that the archive has those writes of a lineage for which covers is true.
+func (l *ledger) promise(history lineage, why string, covers func(*write) bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.pending = slices.DeleteFunc(l.pending, func(w *write) bool {
+		if w.archived == "" && w.lineage == history && covers(w) {
+			w.archived = why
+		}
+		return w.archived != "" || w.gone
+	})
+}
+
+// expose allows a lineage to lose the writes that the archive need not have.
+func (l *ledger) expose(history lineage) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.exposed[history] = true
+}
+
+// trust records that a lineage is healthy, and so has its disks and a base in the archive.
+func (l *ledger) trust(history lineage) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.exposed, history)
+	if _, known := l.trusted[history]; !known {
+		l.trusted[history] = time.Now()
+	}
+}
+
+func (l *ledger) change(do func(*write)) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, w := range l.writes {
+		do(w)
+	}
+}
+
+// waive allows the loss of writes that a person gives up.
+func (l *ledger) waive(lost func(*write) bool) {
+	l.change(func(w *write) { w.waived = w.waived || w.revision != 0 && lost(w) })
+}
+
+// recoverFrom records that a person continues with a directory that had applied a revision.
+func (l *ledger) recoverFrom(history lineage, applied replkv.Revision) {
+	l.waive(func(w *write) bool { return w.lineage == history && w.revision > applied })
+	l.forgetMoments()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.exposed, history)
+}
+
+// forgetMoments is called when past times may have become impossible to restore.
+func (l *ledger) forgetMoments() {
+	l.change(func(w *write) { w.landmark = false })
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	clear(l.trusted)
+}
+
+// snapshot returns copies of the standing writes for which chosen is true.
+func (l *ledger) snapshot(chosen func(*write) bool) (copies []write) {
+	l.change(func(w *write) {
+		if w.standing() && chosen(w) {
+			copies = append(copies, *w)
+		}
+	})
+	return copies
+}
+
+func (l *ledger) anyArchived() bool { return len(l.snapshot(isArchived)) > 0 }
+
+// pastMoment returns a time that the archive must be able to restore.
+func (l *ledger) pastMoment(d *dice) (_ time.Time, ok bool) {
+	retained := l.site.archive.Retention - 30*second
+	landmarks := l.snapshot(func(w *write) bool { return w.landmark && isArchived(w) && time.Since(w.began) < retained })
+	if len(landmarks) == 0 {
+		return time.Time{}, false
+	}
+	return pick(d, landmarks...).began.Add(-ms), true
+}
+
+// audit judges the data that a process serves, and reports whether it could read it. From then on, the store must keep
+// what it has shown, and what it lacks must not come back.
+func (l *ledger) audit(p *process) bool {
+	standing := l.snapshot(everyWrite)
+	items, err := scan(p, replkv.All())
+	history := p.lineage()
+	if err != nil {
+		return false
+	}
+	l.site.Count(countAudits)
+	l.mu.Lock()
+	needed := slices.DeleteFunc(slices.Clone(standing), func(w write) bool { return l.exposed[w.lineage] && !isArchived(&w) && w.lineage != history })
+	l.mu.Unlock()
+	revisions := map[string]replkv.Revision{}
+	for _, w := range l.judge("the store", items, needed) {
+		revisions[w.key] = w.revision
+	}
+	known := map[string]bool{}
+	for _, w := range standing {
+		known[w.key] = true
+	}
+	lost := 0
+	l.change(func(w *write) {
+		switch revision, present := revisions[w.key]; {
+		case present && w.revision == 0:
+			l.seeLocked(w, revision, history)
+		case present:
+			w.lineage, w.waived = history, false
+		case w.waived || known[w.key] && w.standing():
+			if w.gone = true; !w.waived {
+				lost++
+			}
+			w.waived = false
+		}
+	})
+	if lost > 0 {
+		l.site.Count(countLosses)
+		l.site.Note("%d writes are lost", lost)
+	}
+	return true
+}
+
+func scan(p *process, r replkv.Range) (items []replkv.Item, _ error) {
+	ctx, cancel := context.WithTimeout(p.ctx, 2*second)
+	defer cancel()
+	for item, err := range p.db.Load().Scan(ctx, r) {
+		if err != nil {
+			return nil, err
+		}
+		items = append(items, item)
+	}
+	return items, p.ctx.Err()
+}
+
+// expired reports whether a process, which may be nil, has no key with the short TTL any more.
+func (l *ledger) expired(p *process) bool {
+	if p == nil || p.db.Load() == nil {
+		return false
+	}
+	var keys []string
+	l.change(func(w *write) {
+		if w.ttl == shortTTL {
+			keys = append(keys, w.key)
+		}
+	})
+	for _, key := range slices.Backward(keys) {
+		if _, err := p.db.Load().Get(p.ctx, key); !errors.Is(err, replkv.ErrNotFound) {
+			return false
+		}
+	}
+	return true
+}
+
+// judge fails the life unless items have the needed writes, and are the result of a beginning of each lineage. It
+// returns the writes that items have, in their order and with their revisions.
+func (l *ledger) judge(what string, items []replkv.Item, needed []write) (present []write) {
+	var all []write
+	l.change(func(w *write) { all = append(all, *w) })
+	present, failure := compare(all, items, needed)
+	if failure != nil {
+		l.site.fail(failure.Kind, "%s %s", what, failure.Detail)
+	}
+	return present
+}
+
+func failed(kind, format string, args ...any) *Failure {
+	return &Failure{Kind: kind, Detail: fmt.Sprintf(format, args...)}
+}
+
+func compare(all []write, items []replkv.Item, needed []write) (present []write, _ *Failure) {
+	stored, registers := map[string]replkv.Item{}, map[string]string{}
+	for _, item := range items {
+		if stored[item.Key] = item; strings.HasPrefix(item.Key, registerPrefix) {
+			registers[item.Key] = string(item.Value)
+		}
+	}
+	for _, w := range needed {
+		if _, ok := stored[w.key]; !ok && w.standing() {
+			why := cmp.Or(w.archived, "no majority of the disks was lost by a mishap")
+			return nil, failed("a write is lost although "+why, "lacks %v", &w)
+		}
+	}
+	newest := map[lineage]replkv.Revision{}
+	for _, w := range all {
+		switch item, ok := stored[w.key]; {
+		case !ok:
+		case w.refused:
+			return nil, failed("a refused write has taken effect", "has %v", &w)
+		case w.gone && w.ttl == 0:
+			return nil, failed("a lost write is back", "has %v", &w)
+		case item.CreateRevision != item.ModRevision:
+			return nil, failed("a write has taken effect twice", "has %+v", item)
+		case w.revision != 0 && w.revision != item.ModRevision:
+			return nil, failed("a write has changed its revision", "has %v at revision %d", &w, item.ModRevision)
+		default:
+			w.revision = item.ModRevision
+			present = append(present, w)
+			newest[w.lineage] = max(newest[w.lineage], w.revision)
+		}
+	}
+	for _, w := range all {
+		if _, ok := stored[w.key]; !ok && w.standing() && w.revision < newest[w.lineage] {
+			return nil, failed("a write is lost although a later one is kept", "lacks %v, but has revision %d", &w, newest[w.lineage])
+		}
+	}
+	slices.SortFunc(present, func(a, b write) int { return cmp.Compare(a.revision, b.revision) })
+	if model := replay(present); !maps.Equal(model, registers) {
+		return nil, failed("the data differs from the model", "has %v, want %v", registers, model)
+	}
+	return present, nil
+}
+
+// replay returns the registers after the writes.
+func replay(writes []write) map[string]string {
+	registers := map[string]string{}
+	for _, w := range writes {
+		if w.value != "" {
+			registers[w.register] = w.value
+		} else {
+			delete(registers, w.register)
+		}
+	}
+	return registers
+}

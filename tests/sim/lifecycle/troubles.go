@@ -1,0 +1,73 @@
+package lifecycle
+
+import (
+	"cmp"
+	"time"
+)
+
+// This file has the faults that last for a while, and end by themselves.
+
+// soon begins a fault a little later, in the middle of the next deed.
+func (s *site) soon(begin func()) {
+	d, delay := s.dice.fork(), spread(s.dice, 10*ms, 15*second)
+	s.faultsEnd.extend(delay + second)
+	s.later(delay, func() {
+		if present := s.dice; len(s.machines) > 0 {
+			s.dice = d
+			begin()
+			s.dice = present
+		}
+	})
+}
+
+func (s *site) breakBucket() {
+	begin := func() {
+		d, whom := spread(s.dice, 2*second, 2*minute), "all"
+		o := outage{
+			symptom: pick(s.dice, refuses, refuses, hangs, losesAnswers, flickers),
+			verb:    pick(s.dice, "", "", "", "", "put", "get", "list", "delete"),
+		}
+		switch n := s.dice.intN(10); {
+		case n < 2 && len(s.machines) > 0:
+			o.only = s.victim()
+			whom = o.only.id
+		case n < 4:
+			o.before, whom = time.Now(), "the running processes"
+		}
+		s.Note("the bucket %s %s requests of %s for %v", o.symptom, cmp.Or(o.verb, "any"), whom, d.Round(second))
+		s.beginOutage(o, d)
+	}
+	if s.dice.percent(50) {
+		begin()
+	} else {
+		s.soon(begin)
+	}
+}
+
+func (s *site) partition() {
+	s.soon(func() {
+		m, other, d := s.victim(), pick(s.dice, s.machines...), spread(s.dice, second, 70*second)
+		s.mishaps.cuts.extend(d)
+		if other == m || s.dice.percent(60) {
+			s.Note("%s is cut off for %v", m.id, d.Round(second))
+			s.isolate(m.host, d)
+			return
+		}
+		s.Note("nothing from %s reaches %s for %v", m.id, other.id, d.Round(second))
+		s.faultsEnd.extend(d)
+		s.net.cut(m.host, other.host, d)
+	})
+}
+
+// fillDisk lets other programs fill the disk of one machine, or of all.
+func (s *site) fillDisk() {
+	s.soon(func() {
+		d, room := spread(s.dice, 3*second, 2*minute), pick[uint64](s.dice, 0, 0, 256<<10, 2<<20)
+		s.faultsEnd.extend(d)
+		for _, m := range pick(s.dice, []*machine{s.victim()}, []*machine{s.victim()}, s.machines) {
+			s.Note("the disk of %s has %d KiB free for %v", m.id, room>>10, d.Round(second))
+			m.volume.room.Store(room)
+			m.volume.full.extend(d)
+		}
+	})
+}
