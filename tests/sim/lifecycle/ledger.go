@@ -15,7 +15,7 @@ import (
 	"github.com/replkv/replkv"
 )
 
-// lineage names a history. Each restore begins a new one.
+// lineage names a history. Each restore begins a new one. It is zero in the first moments of a new cluster.
 type lineage = [16]byte
 
 const (
@@ -148,7 +148,7 @@ func (l *ledger) promise(history lineage, why string, covers func(*write) bool) 
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.pending = slices.DeleteFunc(l.pending, func(w *write) bool {
-		if w.archived == "" && w.lineage == history && covers(w) {
+		if w.archived == "" && w.lineage == history && history != (lineage{}) && covers(w) {
 			w.archived = why
 		}
 		return w.archived != "" || w.gone
@@ -160,6 +160,7 @@ func (l *ledger) expose(history lineage) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.exposed[history] = true
+	l.exposed[lineage{}] = true // its first writes
 }
 
 // trust records that a lineage is healthy, and so has its disks and a base in the archive.
@@ -235,7 +236,9 @@ func (l *ledger) audit(p *process) bool {
 	}
 	l.site.Count(countAudits)
 	l.mu.Lock()
-	needed := slices.DeleteFunc(slices.Clone(standing), func(w write) bool { return l.exposed[w.lineage] && !isArchived(&w) && w.lineage != history })
+	needed := slices.DeleteFunc(slices.Clone(standing), func(w write) bool {
+		return l.exposed[w.lineage] && !isArchived(&w) && (w.lineage != history || history == lineage{})
+	})
 	l.mu.Unlock()
 	revisions := map[string]replkv.Revision{}
 	for _, w := range l.judge("the store", items, needed) {
@@ -345,7 +348,7 @@ func compare(all []write, items []replkv.Item, needed []write) (present []write,
 		}
 	}
 	for _, w := range all {
-		if _, ok := stored[w.key]; !ok && w.standing() && w.revision < newest[w.lineage] {
+		if _, ok := stored[w.key]; !ok && w.standing() && w.lineage != (lineage{}) && w.revision < newest[w.lineage] {
 			return nil, failed("a write is lost although a later one is kept", "lacks %v, but has revision %d", &w, newest[w.lineage])
 		}
 	}

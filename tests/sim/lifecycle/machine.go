@@ -168,7 +168,7 @@ func (s *site) reap(m *machine) {
 		down = spread(s.dice, 20*second, 90*second)
 		s.faultsEnd.extend(down)
 	}
-	s.resumeAfter(m, down)
+	m.due = time.Now().Add(down)
 	m.moves = s.shape == byName && p.signal != "" // after a crash, a container restarts in its pod
 	if !s.clustered() && p.stoppedCleanly() {
 		s.ledger.promise(p.lineage(), string(p.signal)+" returned nil", everyWrite)
@@ -180,15 +180,6 @@ func (s *site) reap(m *machine) {
 		s.destroyDisk(m)
 	}
 	m.released = false
-}
-
-// resumeAfter plans a start. A single store restores at once, so it waits until the bucket lists the last objects of
-// its predecessor, as docs/diskless.md says.
-func (s *site) resumeAfter(m *machine, d time.Duration) {
-	if !s.clustered() && m.last != nil && !m.last.stoppedCleanly() {
-		d += s.provider.listingDelay()
-	}
-	m.due = time.Now().Add(d)
 }
 
 // destroyDisk is the loss of the disk of a machine that is down. Without RestoreEmpty, it spares the last copy of the
@@ -278,7 +269,7 @@ func (s *site) resume(within time.Duration) {
 	for _, m := range s.machines {
 		if m.held {
 			m.held = false
-			s.resumeAfter(m, spread(s.dice, within/50, within))
+			m.due = time.Now().Add(spread(s.dice, within/50, within))
 		}
 	}
 }

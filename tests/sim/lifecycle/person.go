@@ -65,7 +65,7 @@ func situations() []situation {
 			remedy: func(s *site, m *machine) { s.hit(destroyed, m) },
 		},
 		{
-			name:   "all pods were deleted, and old ones were killed after a new one had joined",
+			name:   "all pods were deleted, and old ones died after a new one had joined",
 			page:   "known-issues.md#stopping-a-cluster-without-disks",
 			holds:  func(s *site, m *machine) bool { return s.lacksQuorum(m) && s.mishaps.deleted && s.mishaps.crashed },
 			remedy: (*site).replaceCluster,
@@ -146,10 +146,12 @@ func (s *site) hasLeaderBeside(m *machine) bool {
 	})
 }
 
-// These match the commands that members suggest.
+// These match what members say.
 var (
-	allowEmpty = regexp.MustCompile(`allow an empty store with: replkv archive retire ARCHIVE((?: [0-9a-f]{16})+)`)
-	keepThis   = regexp.MustCompile(`to keep, run: replkv archive retire ARCHIVE((?: [0-9a-f]{16})+)`)
+	timelineName   = regexp.MustCompile(`\b[0-9a-f]{16}\b`)
+	branchWithData = regexp.MustCompile(`([0-9a-f]{16}) ends with revision`)
+	allowEmpty     = regexp.MustCompile(`allow an empty store with: replkv archive retire ARCHIVE((?: [0-9a-f]{16})+)`)
+	keepThis       = regexp.MustCompile(`to keep, run: replkv archive retire ARCHIVE((?: [0-9a-f]{16})+)`)
 )
 
 func (s *site) retire(command *regexp.Regexp, message string) {
@@ -161,36 +163,25 @@ func (s *site) retireTimelines(names []string) {
 	s.Note("a person retires %v: %v", names, replkv.RetireTimelines(context.Background(), &s.provider.bucket, names...))
 }
 
-// chooseBranch looks at each branch, and keeps the one with the highest revision. Each write that was promised to be in
-// the archive must be in one of them.
-func (s *site) chooseBranch(*machine) {
-	timelines, err := replkv.ListArchive(context.Background(), &s.provider.bucket)
-	if err != nil {
-		s.abort("the archive cannot be listed", "%v", err)
-	}
-	var names []string
+// chooseBranch looks at each branch that the error of Open names, and keeps the one with the highest revision. Each
+// write that was promised to be in the archive must be in one of them.
+func (s *site) chooseBranch(m *machine) {
 	var best struct {
 		name     string
 		revision replkv.Revision
 		keys     map[string]bool
 	}
 	anywhere := map[string]bool{}
-	for _, t := range timelines {
-		if t.Retired || t.Continued {
-			continue
-		}
-		if names = append(names, t.Name); len(t.Spans) == 0 {
-			continue
-		}
+	for _, match := range branchWithData.FindAllStringSubmatch(m.trouble(), -1) {
 		from, keys := s.source(time.Time{}), map[string]bool{}
-		from.Timeline = t.Name
-		what := "the branch " + t.Name
+		from.Timeline = match[1]
+		what := "the branch " + from.Timeline
 		got := s.restoreCopy(what, from)
 		for _, w := range s.ledger.judge(what, got.Items, nil) {
 			keys[w.key], anywhere[w.key] = true, true
 		}
 		if got.Revision >= best.revision {
-			best.name, best.revision, best.keys = t.Name, got.Revision, keys
+			best.name, best.revision, best.keys = from.Timeline, got.Revision, keys
 		}
 	}
 	for _, w := range s.ledger.snapshot(func(w *write) bool { return isArchived(w) && !anywhere[w.key] }) {
@@ -198,6 +189,7 @@ func (s *site) chooseBranch(*machine) {
 	}
 	s.ledger.waive(func(w *write) bool { return !best.keys[w.key] })
 	s.ledger.forgetMoments()
+	names := slices.Compact(slices.Sorted(slices.Values(timelineName.FindAllString(m.trouble(), -1))))
 	s.retireTimelines(slices.DeleteFunc(names, func(name string) bool { return name == best.name }))
 }
 

@@ -121,7 +121,6 @@ func newSettings(d *dice) settings {
 		bucket: bucketSettings{
 			roundTrip: pick(d, 5*ms, 30*ms, 30*ms, 100*ms, 300*ms),
 			baseTime:  pick(d, 0, 0, second, second, 8*second, minute),
-			listsLate: d.percent(15),
 			unsorted:  d.percent(30),
 		},
 	}

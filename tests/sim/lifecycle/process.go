@@ -66,11 +66,12 @@ type process struct {
 	signal   signal // only the goroutine of the steps uses this field and the next
 	observed bool   // volume.seen is from this process
 
-	db     atomic.Pointer[replkv.DB] // nil until Open has returned
-	known  atomic.Pointer[lineage]
-	fuse   atomic.Pointer[fuse]
-	idle   atomic.Bool // it gets no traffic
-	warned atomic.Bool
+	db         atomic.Pointer[replkv.DB] // nil until Open has returned
+	known      atomic.Pointer[lineage]
+	fuse       atomic.Pointer[fuse]
+	idle       atomic.Bool // it gets no traffic
+	warned     atomic.Bool
+	diskFailed atomic.Bool
 
 	ctx    context.Context // done once the process has ended
 	cancel context.CancelFunc
@@ -285,6 +286,11 @@ func serveUntilShutdown(ctx context.Context, db *replkv.DB) error {
 // Close does not.
 func (p *process) stoppedCleanly() bool {
 	return p.fate == exited && p.err == nil && (p.signal != closes || p.host == "")
+}
+
+// triedToHandOver reports whether a process has ended with a Shutdown that had its time, and a disk that worked.
+func (p *process) triedToHandOver() bool {
+	return p.fate == exited && (p.signal == shutdown || p.signal == shutdownWith) && !errors.Is(p.err, replkv.ErrClosed) && !p.diskFailed.Load()
 }
 
 func (p *process) ready() bool {

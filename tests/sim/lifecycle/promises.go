@@ -19,7 +19,7 @@ const (
 
 // mishaps has what went wrong since all members were last healthy.
 type mishaps struct {
-	crashed    bool            // a disk is gone although no Shutdown ran, and nothing had allowed that
+	crashed    bool            // a disk is gone although no Shutdown could do its work, and nothing had allowed that
 	failedStop bool            // a disk is gone although Shutdown failed
 	cutStop    bool            // that happened during a partition
 	deleted    bool            // all pods were deleted at once
@@ -46,7 +46,7 @@ func (s *site) noteLoss(m *machine, lost *volume, stopped *process) {
 	case agreed:
 	case !s.clustered():
 		s.ledger.expose(m.last.lineage())
-	case stopped != nil && stopped.fate == exited && (stopped.signal == shutdown || stopped.signal == shutdownWith) && stopped.err != nil:
+	case stopped != nil && stopped.triedToHandOver():
 		s.mishaps.failedStop = true
 		s.mishaps.cutStop = s.mishaps.cutStop || s.mishaps.cuts.left() > -stopLimit
 	default:

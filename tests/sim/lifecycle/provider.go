@@ -3,10 +3,10 @@ package lifecycle
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"iter"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -18,20 +18,13 @@ import (
 
 // bucketSettings describes a bucket while it works.
 type bucketSettings struct {
-	roundTrip           time.Duration // on average
-	baseTime            time.Duration // for the upload of a base backup
-	listsLate, unsorted bool
+	roundTrip time.Duration // on average
+	baseTime  time.Duration // for the upload of a base backup
+	unsorted  bool          // its listings are
 }
 
 func (b bucketSettings) String() string {
-	return fmt.Sprintf("bucket %v, bases %v, late listings %v, unsorted %v", b.roundTrip, b.baseTime, b.listsLate, b.unsorted)
-}
-
-func (b bucketSettings) listingDelay() time.Duration {
-	if b.listsLate {
-		return membucket.Late
-	}
-	return 0
+	return fmt.Sprintf("bucket %v, bases %v, unsorted listings %v", b.roundTrip, b.baseTime, b.unsorted)
 }
 
 // symptom is what happens to a request during an outage.
@@ -119,6 +112,9 @@ func (l link) call(ctx context.Context, verb, name string, request func() error)
 	default:
 		err = request()
 	}
+	if (verb == "put" || verb == "delete") && !strings.HasPrefix(name, "alive/") {
+		slog.New(l.p.site.Log(l.p.id)).Info("bucket: "+verb+" "+name, "error", err)
+	}
 	if lost := l.p.sleep(ctx, way); lost != nil {
 		return lost
 	}
@@ -164,13 +160,14 @@ func (l link) Get(ctx context.Context, name string) (body io.ReadCloser, err err
 func (l link) List(ctx context.Context, prefix, after string) iter.Seq2[archive.Object, error] {
 	return func(yield func(archive.Object, error) bool) {
 		var list []archive.Object
-		err := l.call(ctx, "list", prefix, func() (failed error) {
+		err := l.call(ctx, "list", prefix, func() error {
 			for o, err := range l.bucket.List(ctx, prefix, after) {
-				if failed = errors.Join(failed, err); time.Since(o.Modified) >= l.listingDelay() {
-					list = append(list, o)
+				if err != nil {
+					return err
 				}
+				list = append(list, o)
 			}
-			return failed
+			return nil
 		})
 		if err != nil {
 			yield(archive.Object{}, err)

@@ -169,7 +169,6 @@ func (s *site) overlap() {
 		s.stop(s.anySignal(), 0, m)
 		s.wait(spread(s.dice, 10*ms, 5*second))
 	}
-	s.wait(s.provider.listingDelay())
 	next.id, s.overlaps = singleID, false
 	s.connect(next)
 	s.ledger.noTTLs.Store(false)

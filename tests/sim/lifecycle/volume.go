@@ -78,6 +78,7 @@ func (p *process) beforeDiskOp(op faultfs.Op) error {
 	default:
 		return nil
 	}
+	p.diskFailed.Store(true)
 	p.site.diskFailed.Store(true)
 	p.site.Count(countDiskErrors)
 	return &fs.PathError{
