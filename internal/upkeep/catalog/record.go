@@ -32,9 +32,9 @@ type OwnerRecord struct {
 	Timeline string `json:"timeline"`
 	Term     uint64 `json:"term"`
 	// IdentityHashes identify the cluster. They are hashes of the IDs of the members' data
-	// directories, and of the cluster's history ID. Each of those IDs is random and belongs to one
-	// cluster for life, whereas a cluster that is bootstrapped again gets the same cluster ID as
-	// before.
+	// directories, and of the cluster's history ID. Each of those IDs is random, whereas a cluster
+	// that is bootstrapped again gets the same cluster ID as before. A directory that has data
+	// belongs to one cluster for life.
 	IdentityHashes []string `json:"witnesses"`
 	Origin         Origin   `json:"origin,omitzero"`
 	// Split is true if the cluster has left its previous timeline (Origin.Timeline) because a copy

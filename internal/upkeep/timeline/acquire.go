@@ -101,7 +101,7 @@ func (w *writer) findOwnTimeline(ctx context.Context, meta catalog.Metadata) (*c
 		return nil, nil, errors.New("the cluster has not recorded the directories of a majority of its voters yet")
 	}
 	identities := w.identityHashes()
-	candidates, err := w.listCandidates(ctx, meta, identities, 0)
+	candidates, err := w.listCandidates(ctx, meta, 0)
 	if err == nil && len(candidates) > 0 && w.leads() {
 		err = w.confirmLeadership(ctx) // if this member no longer leads, a newer leader may have written to the candidates
 	}
@@ -149,21 +149,20 @@ func (w *writer) restoredTimelineName(o catalog.Origin) string {
 // listing returns the record. Listings may lag, but one that has this record also has those of
 // earlier leaders. If such a record appears, this leader deletes its own and returns nil.
 func (w *writer) acquireEmptyTimeline(ctx context.Context, meta catalog.Metadata, c *catalog.OwnerRecord) (*catalog.OwnerRecord, error) {
-	identities := w.identityHashes()
 	if len(meta.ActiveTimelines()) > 0 && c.Name == "" && c.Origin.Timeline == "" {
 		w.cfg.Logger.Warn("the archive contains another cluster; a restore will have to name the timeline", "timeline", c.Timeline)
 	}
 	err := w.storeOwnerRecord(ctx, *c)
 	own := w.record
 	w.record = nil
-	if err != nil || len(meta.RecordsWithIdentity(identities)) > 0 || c.Timeline == w.restoredTimelineName(c.Origin) {
+	if err != nil || len(w.ownRecords(meta)) > 0 || c.Timeline == w.restoredTimelineName(c.Origin) {
 		return own, err
 	}
 	for began, pause := time.Now(), 100*time.Millisecond; ; pause = min(2*pause, time.Second) {
 		meta, err := w.readMetadata(ctx)
 		switch {
 		case !meta.HasObject(own.Name):
-		case len(meta.RecordsWithIdentity(identities)) > 1:
+		case len(w.ownRecords(meta)) > 1:
 			return nil, w.bucket.delete(ctx, own.Name)
 		default:
 			return own, nil

@@ -127,7 +127,7 @@ func (f *followerMonitor) pollArchive(ctx context.Context, reviews bool) (end ar
 	if err != nil {
 		return end, err
 	}
-	candidates, err := f.listCandidates(ctx, meta, f.identityHashes(), f.listFromIndex)
+	candidates, err := f.listCandidates(ctx, meta, f.listFromIndex)
 	if err != nil {
 		return end, err
 	}

@@ -157,7 +157,7 @@ func (u *Uploader) checkOwnerRecords(ctx context.Context) error {
 	if err != nil || len(active) == 0 {
 		return err
 	}
-	own := meta.RecordsWithIdentity(u.identityHashes())
+	own := u.ownRecords(meta)
 	if len(own) == 0 {
 		return errNoOwnerRecord
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/upkeep/catalog"
 )
 
@@ -144,11 +145,24 @@ func (h committedLog) splitRecord(x *candidateTimeline, identities []string, ter
 	return c
 }
 
-// listCandidates lists the timelines whose owner records contain one of these identity hashes. For
-// the timeline that the member has used before, it omits the chunks that end before the log index
-// from.
-func (u *Uploader) listCandidates(ctx context.Context, meta catalog.Metadata, identities []string, from uint64) (out []*candidateTimeline, err error) {
-	own, remembered := meta.RecordsWithIdentity(identities), u.savedTimeline()
+// ownRecords returns the newest owner record of each timeline that names this cluster, newest first.
+//
+// A lost cluster may have admitted the directory in which this one was then restored, so its record
+// can name this cluster, too. Such a record is left out. The revision proves that the restore has
+// taken effect here, and was not merely attempted by a member that has then joined the old cluster.
+func (u *Uploader) ownRecords(meta catalog.Metadata) []*catalog.OwnerRecord {
+	own, revision := meta.RecordsWithIdentity(u.identityHashes()), u.cfg.State.State().Revision
+	return slices.DeleteFunc(slices.Clone(own), func(parent *catalog.OwnerRecord) bool {
+		return slices.ContainsFunc(own, func(c *catalog.OwnerRecord) bool {
+			return !c.Split && c.Origin.Timeline == parent.Timeline && revision >= c.Origin.Revision+command.FoundingGap
+		})
+	})
+}
+
+// listCandidates lists the timelines of ownRecords. For the timeline that the member has used
+// before, it omits the chunks that end before the log index from.
+func (u *Uploader) listCandidates(ctx context.Context, meta catalog.Metadata, from uint64) (out []*candidateTimeline, err error) {
+	own, remembered := u.ownRecords(meta), u.savedTimeline()
 	unowned := remembered != "" && !meta.HasRecord(remembered) // the archive has lost the timeline's owner records
 	if unowned {
 		own = append(own, &catalog.OwnerRecord{Timeline: remembered, Origin: u.loadRestoreRecord().Origin})
