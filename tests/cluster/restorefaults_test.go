@@ -5,6 +5,7 @@ package cluster_test
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -169,7 +170,8 @@ func (c *Cluster) comeBack() {
 			case c.in.At(i).Down:
 				c.in.Open(i) // after an error, the next round tries again
 			case c.DB(i).Err() != nil:
-				c.in.Stop(i) // it returns the same error
+				c.in.Stop(i)                                 // it returns the same error
+				c.in.At(i).FS = disk.Crash(c.in.At(i).FS, 0) // the end of the process releases its locks
 			case cluster.CheckHealthy(c.DB(i)) == nil:
 				healthy++
 			}
@@ -221,6 +223,27 @@ func TestDiskErrorPointsOfRestoringFounder(t *testing.T) {
 			return f.onDisk(o)
 		}, nil)
 	})
+}
+
+// TestEngineOfRestoringFounderFails checks that the founder stops. Its failed engine keeps a lock,
+// so no further attempt in that process could succeed.
+func TestEngineOfRestoringFounderFails(t *testing.T) {
+	sweep.Heavy(t)
+	defer func() { // a failed Pebble never ends its goroutines
+		if p := recover(); p != nil && !strings.Contains(fmt.Sprint(p), "main bubble goroutine has exited") {
+			panic(p)
+		}
+	}()
+	var failed atomic.Bool
+	restoreCluster(t, func(o faultfs.Op) error {
+		if o.Is(faultfs.Syncs, "/fresh/db-") && strings.HasSuffix(o.Path, ".sst") && !failed.Swap(true) {
+			return syscall.EIO
+		}
+		return nil
+	}, nil)
+	if !failed.Load() {
+		t.Error("no operation has failed")
+	}
 }
 
 func TestBucketErrorPointsOfRestoringFounder(t *testing.T) {

@@ -25,7 +25,7 @@ type Revival struct {
 	// and has left none.
 	Used func(context.Context) (bool, error)
 	// Restore returns the result of datadir.Dir.Prepare, or nil if the archive has no data. It
-	// fails only if ctx is done, and tells why it takes long.
+	// tells why it takes long. It fails only if ctx is done, or if the member must stop.
 	Restore func(ctx context.Context, waits func(error)) (*store.Store, error)
 	// Install makes raft begin with that state.
 	Install func(*store.Store) error
@@ -70,6 +70,9 @@ func (s *discovery) startRestore() {
 		defer close(r.ended)
 		state, err := g.cfg.Revival.Restore(ctx, g.waitFor)
 		if err != nil {
+			if ctx.Err() == nil {
+				g.cfg.Fatal(err)
+			}
 			return
 		}
 		select {
