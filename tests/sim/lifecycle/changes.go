@@ -18,6 +18,27 @@ func (s *site) deploy() {
 	s.wait(spread(s.dice, 100*ms, 10*second))
 }
 
+// recreate deletes the deployment with its archive, and deploys it anew, as for each branch of a repository. A cluster is
+// founded only once, so its first moments would otherwise meet far fewer faults than the rest of its life.
+func (s *site) recreate() {
+	for range 2 + s.dice.intN(6) {
+		s.traps.disarm()
+		s.stopClient()
+		s.destroyAll()
+		s.Note("the archive is deleted")
+		for _, name := range s.provider.bucket.Names("") {
+			s.provider.bucket.Write(name, nil)
+		}
+		s.ledger.waive(everyWrite)
+		s.ledger.forgetMoments()
+		s.mishaps.forget()
+		s.killAt(pick(s.dice, s.anyMoment(), atFounding, atFounding))
+		s.resume(pick(s.dice, 100*ms, 5*second))
+		s.startClient()
+		s.settle()
+	}
+}
+
 func (s *site) keepRunning() {
 	longest := 30 * second
 	if !s.clustered() {

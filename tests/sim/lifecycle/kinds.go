@@ -26,6 +26,7 @@ var (
 
 	// deedKinds has what orchestrators and people do (changes.go, stops.go, restores.go).
 	deedKinds = []*kind{
+		{"new environments", 3, false, (*settings).clustered, (*site).recreate},
 		{"rollout", 2, true, nil, (*site).rollOut},
 		{"aborted rollout", 1, true, nil, (*site).abortRollout},
 		{"upgrade", 2, true, hasOldFormat, (*site).upgrade},
@@ -36,7 +37,7 @@ var (
 		{"lost majority", 1, true, (*settings).clustered, (*site).loseMajority},
 		{"stop of all", 3, false, nil, (*site).stopAll},
 		{"loss of all disks", 3, false, nil, (*site).loseAll},
-		{"deletion of all pods", 4, true, (*settings).pods, (*site).deleteAllPods},
+		{"deletion of all pods", 6, true, (*settings).pods, (*site).deleteAllPods},
 		{"short runs", 2, false, startsAnew, (*site).shortRuns},
 		{"overlap", 4, true, isDisklessJob, (*site).overlap},
 		{"drill", 2, true, nil, (*site).drill},

@@ -173,6 +173,7 @@ func (s *site) reap(m *machine) {
 	if !s.clustered() && p.stoppedCleanly() {
 		s.ledger.promise(p.lineage(), string(p.signal)+" returned nil", everyWrite)
 	}
+	s.checkHandOver(p)
 	switch {
 	case m.leaving || !s.disks && (p.signal != "" || !s.clustered()):
 		s.discardDisk(m, p)
@@ -233,6 +234,7 @@ func (s *site) signal(m *machine, how signal) {
 		s.discardDisk(m, nil)
 	case m.process != nil && m.process.signal == "":
 		s.Note("%s is stopped by %s", m.id, how)
+		m.process.successor = s.readySpare()
 		m.process.stop(how, s.dice.fork())
 	}
 }

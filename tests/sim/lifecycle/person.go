@@ -59,6 +59,18 @@ func situations() []situation {
 			remedy: func(s *site, m *machine) { s.hit(destroyed, m) },
 		},
 		{
+			name:   "most founders were lost before the first commit",
+			page:   "known-issues.md#a-crash-in-a-stores-first-moments",
+			holds:  func(s *site, m *machine) bool { return s.lacksQuorum(m) && s.mishaps.crashed && s.nothingApplied() },
+			remedy: (*site).emptyAll,
+		},
+		{
+			name:   "a founder was recovered before its cluster had a format",
+			page:   "known-issues.md#a-crash-in-a-stores-first-moments",
+			holds:  func(s *site, m *machine) bool { return s.branched && m.serves() && m.volume.seen.Format == 1 },
+			remedy: func(s *site, m *machine) { s.Note("Upgrade returns %v", m.process.db.Load().Upgrade(m.process.ctx)) },
+		},
+		{
 			name:   "a member with old data after a restore",
 			page:   "troubleshooting.md#an-automatic-restore-needs-help",
 			holds:  func(s *site, m *machine) bool { return s.lacksQuorum(m) && s.hasLeaderBeside(m) },
@@ -139,6 +151,10 @@ func (s *site) lacksQuorum(m *machine) bool {
 	return m.serves() && s.mishaps.any() && seen.Health.State != replkv.Healthy && len(votersOf(seen)) > 0 && !s.hasMajority(seen)
 }
 
+func (s *site) nothingApplied() bool {
+	return !slices.ContainsFunc(s.machines, func(m *machine) bool { return !m.serves() || m.volume.seen.CommitIndex > 1 })
+}
+
 // hasLeaderBeside reports whether a lineage other than a member's has a leader.
 func (s *site) hasLeaderBeside(m *machine) bool {
 	return slices.ContainsFunc(s.machines, func(other *machine) bool {
@@ -197,8 +213,12 @@ func (s *site) chooseBranch(m *machine) {
 func (s *site) replaceCluster(*machine) {
 	if s.disks && (!s.archive.RestoreEmpty || s.dice.percent(50)) {
 		s.recoverNewest()
-		return
+	} else {
+		s.emptyAll(nil)
 	}
+}
+
+func (s *site) emptyAll(*machine) {
 	s.destroyAll()
 	s.resume(5 * second)
 }

@@ -71,9 +71,9 @@ func NewPlan(seed uint64) *Plan {
 	}
 	addTroubles()
 	mixed = append(mixed, firstDeploy)
-	length := 1 + d.intN(4)
+	length := 2 + d.intN(3)
 	if !p.clustered() { // its steps take far less CPU time
-		length *= 3
+		length *= 4
 	}
 	for range length {
 		for _, k := range []*kind{healthCheck, quietTime} {
@@ -104,7 +104,7 @@ func (p *Plan) some(d *dice, kinds []*kind) (chosen []*kind) {
 
 func newSettings(d *dice) settings {
 	s := settings{
-		shape:        pick(d, single, single, byList, byName, byName),
+		shape:        pick(d, single, single, single, byList, byList, byName, byName, byName),
 		voters:       1,
 		disks:        d.percent(35),
 		format:       pick[replkv.Format](d, 0, 0, 0, 0, 3, 4, 5),

@@ -55,16 +55,19 @@ var errWarned = errors.New("the archive may lack writes")
 
 // process is one run of the application.
 type process struct {
-	site     *site
-	machine  *machine // only for comparisons, outside the goroutine of the steps
-	id       string
-	host     string // "" for a single store
-	volume   *volume
-	mem      *disk.Mem
-	fs       *faultfs.FS
-	started  time.Time
-	signal   signal // only the goroutine of the steps uses this field and the next
-	observed bool   // volume.seen is from this process
+	site    *site
+	machine *machine // only for comparisons, outside the goroutine of the steps
+	id      string
+	host    string // "" for a single store
+	volume  *volume
+	mem     *disk.Mem
+	fs      *faultfs.FS
+	started time.Time
+
+	// Only the goroutine of the steps uses these fields.
+	observed  bool // volume.seen is from this process
+	signal    signal
+	successor *process // a spare that was ready when the signal came, or nil
 
 	db         atomic.Pointer[replkv.DB] // nil until Open has returned
 	known      atomic.Pointer[lineage]

@@ -90,8 +90,9 @@ func (s *site) hasMajority(table *replkv.Status) bool {
 }
 
 // relyOnVerdict is called while all members are healthy. The archive then lacks at most the writes of MaxLoss, and of
-// the grace if the uploads may not keep up.
-func (s *site) relyOnVerdict() {
+// the grace if the uploads may not keep up. That is put to the test when it is most doubtful: at the first healthy
+// moment, and during an outage of the bucket.
+func (s *site) relyOnVerdict(wasHealthy bool) {
 	safe := time.Now().Add(-s.archive.MaxLoss)
 	if s.provider.failed.left() > -2*minute || s.bucket.roundTrip > 100*ms || s.lastTrouble() < minute {
 		safe = safe.Add(-verdictGrace)
@@ -103,6 +104,9 @@ func (s *site) relyOnVerdict() {
 	s.helps = 0
 	for _, m := range s.machines {
 		m.exits = 0
+	}
+	if !wasHealthy || s.provider.failed.left() > 0 && time.Since(s.verified) > 10*second {
+		s.checkArchive()
 	}
 }
 
@@ -142,5 +146,31 @@ func (s *site) relyOnSurvivors(survivors []*machine, lost time.Time) {
 		if seen := &m.volume.seen; seen.LeaderID == "" {
 			s.ledger.promise(seen.Lineage, "a member without a quorum had applied it", func(w *write) bool { return w.revision <= seen.Revision })
 		}
+	}
+}
+
+// readySpare returns the process of a ready member that does not vote, or nil.
+func (s *site) readySpare() *process {
+	for _, m := range s.machines {
+		if s.clustered() && m.serves() && !slices.Contains(votersOf(&m.volume.seen), m.id) && m.ready() {
+			return m.process
+		}
+	}
+	return nil
+}
+
+// checkHandOver is called when a process has ended. If a voter's Shutdown returns nil, it "hands its vote to a spare, if
+// there is one" (docs/membership.md). A fault may keep it from knowing that there is one.
+func (s *site) checkHandOver(p *process) {
+	spare := p.successor
+	if !p.stoppedCleanly() || spare == nil || spare.machine.process != spare || !spare.machine.serves() || s.lastTrouble() < minute {
+		return
+	}
+	moved := func(m *machine) bool {
+		voters := votersOf(&m.volume.seen)
+		return m.serves() && (!slices.Contains(voters, p.id) || slices.Contains(voters, spare.id))
+	}
+	if !slices.ContainsFunc(s.machines, moved) {
+		s.fail("a voter has kept its vote although "+string(p.signal)+" returned nil", "%s stops beside %s:%s", p.id, spare.id, describe(s.machines))
 	}
 }

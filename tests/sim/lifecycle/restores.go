@@ -35,6 +35,7 @@ func (s *site) restoreCopy(what string, from archive.Source) cluster.Restored {
 // checkArchive restores the newest data, which must have every write that was promised to be in the archive.
 func (s *site) checkArchive() {
 	const what = "a restore of the newest data"
+	s.verified = time.Now()
 	promised := s.ledger.snapshot(isArchived)
 	s.ledger.judge(what, s.restoreCopy(what, s.source(time.Time{})).Items, promised)
 }

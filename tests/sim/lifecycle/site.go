@@ -44,16 +44,18 @@ type Result struct {
 type site struct {
 	settings
 	Recorder
-	dice     *dice // of the present step
-	machines []*machine
-	peers    string // Config.Peers for the next start
-	serial   int    // the number of the newest pod or address
-	agenda   []task
-	remote   *remote
-	branched bool // a deed has given the archive a second branch, which nobody has retired yet
-	overlaps bool // two single stores may be running
-	mishaps  mishaps
-	helps    int // by a person, since all were healthy
+	dice      *dice // of the present step
+	machines  []*machine
+	peers     string // Config.Peers for the next start
+	serial    int    // the number of the newest pod or address
+	agenda    []task
+	remote    *remote
+	branched  bool      // a deed has given the archive a second branch, which nobody has retired yet
+	overlaps  bool      // two single stores may be running
+	isHealthy bool      // at the latest tick
+	verified  time.Time // when the archive was last restored to check it
+	mishaps   mishaps
+	helps     int // by a person, since all were healthy
 
 	// Processes use the fields below, too.
 	began      time.Time
@@ -185,8 +187,9 @@ func (s *site) tick(d time.Duration) {
 			s.start(m)
 		}
 	}
-	if s.healthy() && !s.overlaps {
-		s.relyOnVerdict()
+	wasHealthy := s.isHealthy
+	if s.isHealthy = s.healthy() && !s.overlaps; s.isHealthy {
+		s.relyOnVerdict(wasHealthy)
 	}
 }
 
@@ -229,7 +232,9 @@ func (s *site) settle() {
 	if s.branched = false; time.Since(began) > second {
 		s.Note("all are healthy")
 	}
-	s.checkArchive()
+	if time.Since(s.verified) > 2*second {
+		s.checkArchive()
+	}
 }
 
 // audit judges the data that a member serves, and reports whether it could read it.
@@ -243,7 +248,8 @@ func describe(machines []*machine) string {
 	for _, m := range machines {
 		fmt.Fprintf(&b, "\n\t%s: %s", m.id, m.trouble())
 		if seen := &m.volume.seen; m.serves() {
-			fmt.Fprintf(&b, " (%s of lineage %.2x, voters %v, may vote %v)", seen.Role, seen.Lineage, votersOf(seen), seen.MayVote)
+			fmt.Fprintf(&b, " (%s of lineage %.2x, voters %v of %d members, may vote %v, ready %v)",
+				seen.Role, seen.Lineage, votersOf(seen), len(seen.Members), seen.MayVote, m.ready())
 		}
 	}
 	return b.String()

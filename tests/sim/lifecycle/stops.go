@@ -154,20 +154,20 @@ func (s *site) overlap() {
 		s.Note("%s cannot reach the bucket for %v", old.id, d.Round(second))
 		s.beginOutage(outage{symptom: refuses, only: old}, d)
 	}
+	longest := pick(s.dice, 3*second, 30*second) // of the pauses
+	pause := func() { s.wait(spread(s.dice, longest/10, longest)) }
 	for range s.dice.intN(4) {
-		s.wait(spread(s.dice, 500*ms, 20*second))
+		pause()
 		s.stop(s.anySignal(), 0, next)
-		next.held = false
-		next.due = time.Now()
+		s.resume(100 * ms)
 	}
-	s.wait(spread(s.dice, 100*ms, 20*second))
-	if old.serves() && s.dice.percent(50) { // a late request
+	if pause(); s.dice.percent(50) { // a late request
 		s.ledger.write(old.process, s.dice, 0)
-		s.wait(spread(s.dice, second, 10*second))
+		pause()
 	}
 	for _, m := range shuffled(s.dice, []*machine{old, next}) {
-		s.stop(s.anySignal(), 0, m)
-		s.wait(spread(s.dice, 10*ms, 5*second))
+		s.stop(pick(s.dice, sigkill, s.anySignal()), 0, m)
+		pause()
 	}
 	next.id, s.overlaps = singleID, false
 	s.connect(next)

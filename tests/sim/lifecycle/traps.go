@@ -28,15 +28,16 @@ type moment struct {
 }
 
 var (
-	atStart = moment{regexp.MustCompile(`^start`), 3, false}
-	moments = []moment{
+	atStart    = moment{regexp.MustCompile(`^start`), 3, false}
+	atFounding = moment{regexp.MustCompile(`^log: (founded|new leader)`), 3, true}
+	moments    = []moment{
 		atStart,
 		atStart,
 		{regexp.MustCompile(`^(put|get|list|delete) `), 25, false},
 		{regexp.MustCompile(`^(put|delete) timelines/|^(put|delete) .*\.base`), 4, false},
 		{regexp.MustCompile(`^get .*(/log/|\.base)|^log: restored`), 3, false},
 		{regexp.MustCompile(`^log: `), 25, false},
-		{regexp.MustCompile(`^log: founded`), 3, true},
+		atFounding,
 		{regexp.MustCompile(`^log: (joined the cluster|member admitted|receiving the state|snapshot installed)`), 3, true},
 		{regexp.MustCompile(`^log: (members changed|new leader)`), 8, true},
 	}
@@ -102,8 +103,11 @@ func (t *traps) due(event string, d *dice) *trap {
 	return nil
 }
 
-// setKillTrap ends the process that has the event, or another one, or all.
-func (s *site) setKillTrap() {
+func (s *site) setKillTrap() { s.killAt(s.anyMoment()) }
+
+// killAt ends the process that has the event, or another one, or all. It does so at once, or some disk operations, round
+// trips or seconds later.
+func (s *site) killAt(at moment) {
 	f, round := pick(s.dice, killed, unplugged, destroyed, destroyed), s.traps.round.Load()
 	victims := pick(s.dice, itself, itself, itself, itself, s.anyProcess, s.allProcesses)
 	strike := func(p *process, when string) {
@@ -115,8 +119,9 @@ func (s *site) setKillTrap() {
 			}
 		}
 	}
-	s.setTrap(s.anyMoment(), func(p *process, event string) {
-		switch delay, ops := spread(s.noise, 2*ms, 3*second), spread(s.noise, 1, 150); s.noise.intN(4) {
+	s.setTrap(at, func(p *process, event string) {
+		delay := pick(s.noise, spread(s.noise, s.netDelay, 30*s.netDelay), spread(s.noise, 10*ms, 3*second))
+		switch ops := spread(s.noise, 1, 150); s.noise.intN(5) {
 		case 0:
 			strike(p, "at "+event)
 		case 1:
@@ -125,7 +130,7 @@ func (s *site) setKillTrap() {
 				return false
 			})
 		default:
-			time.AfterFunc(delay, func() { strike(p, fmt.Sprintf("%v after %s", delay.Round(ms), event)) })
+			time.AfterFunc(delay, func() { strike(p, fmt.Sprintf("%v after %s", delay.Round(ms/10), event)) })
 		}
 	})
 }

@@ -62,7 +62,8 @@ func afterCrash(mem *disk.Mem, f fate, d *dice) *disk.Mem {
 	return memclone.Crash(mem, vfs.CrashCloneCfg{UnsyncedDataPercent: kept, RNG: rand.New(d.fork())})
 }
 
-// mayFail spares the files of Pebble. After an error it keeps a mutex for good, which would stop virtual time.
+// mayFail spares the files of the live engine. After an error, calls wait for its mutex for good, which would stop
+// virtual time.
 func mayFail(op faultfs.Op) bool { return !strings.Contains(op.Path, "/state/") }
 
 // beforeDiskOp is the faultfs.Fault of a process.
