@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -131,6 +132,19 @@ func (c Coverage) Missing(seeds int) (missing []string) {
 		}
 	}
 	return missing
+}
+
+// Persons returns a table of the situations that have needed a person, the most frequent one first.
+func (c Coverage) Persons() string {
+	names := slices.SortedFunc(maps.Keys(c), func(a, b string) int { return cmp.Or(c[b]-c[a], cmp.Compare(a, b)) })
+	var b strings.Builder
+	fmt.Fprintf(&b, "times that a person was needed in %d lives:\n", c[lifecycle.CountLives])
+	for _, name := range names {
+		if why, ok := strings.CutPrefix(name, lifecycle.PersonPrefix); ok {
+			fmt.Fprintf(&b, "%7d  %s\n", c[name], why)
+		}
+	}
+	return b.String()
 }
 
 func (c Coverage) String() string {

@@ -198,6 +198,9 @@ func (o *orchestrator) upheaval() error {
 		return err
 	}
 	if !o.recovered() {
+		if s.name == deleteAllStep.name && o.onSignal == shutsDown {
+			return errors.New("the quorum is lost although all deleted pods have called Shutdown")
+		}
 		o.r.count(countQuorumsLost)
 		o.repair()
 		if err := o.await("the recovery by the manual", o.recovered); err != nil {

@@ -74,6 +74,9 @@ func TestSim(t *testing.T) {
 		})
 	}
 	t.Logf("%d seeds: %v", len(seeds), all)
+	if cfg.Profile == ProfileLifecycle && len(seeds) > 1 {
+		t.Log(all.Persons())
+	}
 	if missing := all.Missing(len(seeds)); cfg.Profile == "" && len(missing) > 0 {
 		t.Errorf("these events never happened in %d seeds: %s", len(seeds), strings.Join(missing, ", "))
 	}

@@ -25,11 +25,13 @@ var (
 		{"rollouts of a wrong image", (*orchestrator).wrongImage},
 		{"additions of replicas", (*orchestrator).addReplicas}}
 
+	deleteAllStep = step{"deletions of all pods", (*orchestrator).deleteAll}
+
 	// A large step may take more than one voter at a time.
 	largeSteps = []step{
 		{"scalings to zero", (*orchestrator).scaleToZero},
 		{"scalings below the voters", (*orchestrator).scaleBelowVoters},
-		{"deletions of all pods", (*orchestrator).deleteAll},
+		deleteAllStep,
 		{"drains during a rollout", (*orchestrator).drainDuringRollout}}
 	// This large step takes several times the CPU of a run, so it is chosen less often.
 	costlyStep = step{"scalings to 20", (*orchestrator).scaleTo20}

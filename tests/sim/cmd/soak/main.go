@@ -59,7 +59,15 @@ type soak struct {
 	mu     sync.Mutex // protects the fields below
 	sum    sim.Coverage
 	seeds  int
-	failed []uint64
+	failed []job
+	// spent is the time that all finished seeds have taken, and spentOnLives that of sim.ProfileLifecycle.
+	spent, spentOnLives time.Duration
+}
+
+// job is a seed with its profile.
+type job struct {
+	seed    uint64
+	profile string
 }
 
 func run() (ok bool, err error) {
@@ -104,7 +112,7 @@ func run() (ok bool, err error) {
 
 // seed runs one seed to the end, even if the soak's time is up before then.
 func (s *soak) seed(seed uint64) {
-	chosen := profileOf(seed)
+	chosen, began := s.profileOf(seed), time.Now()
 	counts := filepath.Join(s.dir, fmt.Sprintf("%d.json", seed))
 	defer os.Remove(counts)
 	cmd := exec.Command(s.binary, "-test.run=^TestSim$", "-test.v", fmt.Sprintf("-test.timeout=%v", *patient))
@@ -124,10 +132,13 @@ func (s *soak) seed(seed uint64) {
 	defer s.mu.Unlock()
 	s.seeds++
 	s.sum.Add(coverage)
+	if s.spent += time.Since(began); chosen == sim.ProfileLifecycle {
+		s.spentOnLives += time.Since(began)
+	}
 	if err == nil {
 		return
 	}
-	s.failed = append(s.failed, seed)
+	s.failed = append(s.failed, job{seed, chosen})
 	name := filepath.Join(s.dir, fmt.Sprintf("%d.log", seed))
 	fmt.Printf("seed %d FAILED (%v): %s\n%s", seed, err, name, firstLines(printed.String()))
 	if err := os.WriteFile(name, printed.Bytes(), 0o644); err != nil {
@@ -135,7 +146,15 @@ func (s *soak) seed(seed uint64) {
 	}
 }
 
-func profileOf(seed uint64) string { return cmp.Or(*profile, sim.ProfileInSoak(seed)) }
+// profileOf returns the profile for the next seed. Whole lives get a quarter of the time.
+func (s *soak) profileOf(seed uint64) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if *profile == "" && s.spentOnLives < s.spent/4 {
+		return sim.ProfileLifecycle
+	}
+	return cmp.Or(*profile, sim.ProfileInSoak(seed))
+}
 
 // firstLines returns the first lines that report failures.
 func firstLines(s string) string {
@@ -179,8 +198,9 @@ func (s *soak) end() (ok bool) {
 	defer s.mu.Unlock()
 	fmt.Println(s.sum)
 	ok = len(s.failed) == 0
-	for _, seed := range s.failed {
-		fmt.Printf("failed: seed %d; again: REPLKV_SIM_SEED=%d REPLKV_SIM_LENGTH=%v REPLKV_SIM_PROFILE=%q go test -run '^TestSim$' ./tests/sim\n", seed, seed, *each, profileOf(seed))
+	fmt.Printf("whole lives took %v of %v\n%s", s.spentOnLives.Round(time.Second), s.spent.Round(time.Second), s.sum.Persons())
+	for _, j := range s.failed {
+		fmt.Printf("failed: seed %d; again: REPLKV_SIM_SEED=%d REPLKV_SIM_LENGTH=%v REPLKV_SIM_PROFILE=%q go -C tests/sim test -run '^TestSim$' .\n", j.seed, j.seed, *each, j.profile)
 	}
 	if missing := s.sum.Missing(s.seeds); *profile == "" && len(missing) > 0 {
 		fmt.Printf("these events never happened in %d seeds: %s\n", s.seeds, strings.Join(missing, ", "))
