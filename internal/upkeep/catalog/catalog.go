@@ -57,13 +57,20 @@ func (c *Catalog) LinkTimelines() {
 
 // AllowUnverifiedBases lets a restore use base backups without a checksum where it has nothing
 // else, because the restore verifies them anyway. If other timelines have data, such a backup alone
-// does not make its timeline a branch, because its cluster has never relied on it.
+// does not make its timeline a branch, because its cluster has never relied on it. Nor does it if it
+// lies beyond the point at which a restore has continued its timeline.
 func (c *Catalog) AllowUnverifiedBases() {
+	continued := c.ContinuedTimelines()
 	for _, t := range c.Listed {
 		if len(t.Checksums) == 0 && (len(c.Timelines) == 0 || (len(t.Chunks) > 0 && t.ParentPlan == nil)) {
 			t.Checksums = map[string]*Object{}
 			for _, o := range t.Bases {
-				t.Checksums[o.Name] = o
+				inherits := func(child *OwnerRecord) bool {
+					return child.Origin.Timeline == t.Name && child.Origin.Revision >= o.Revision
+				}
+				if !continued[t] || slices.ContainsFunc(c.Metadata.Records, inherits) {
+					t.Checksums[o.Name] = o
+				}
 			}
 		}
 	}
