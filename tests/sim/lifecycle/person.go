@@ -143,7 +143,7 @@ func (s *site) help(one situation, m *machine) {
 	one.remedy(s, m)
 }
 
-func (m *machine) exitsWith(err error) bool { return m.exits >= 2 && errors.Is(m.last.err, err) }
+func (m *machine) exitsWith(err error) bool { return !m.serves() && m.exits >= 2 && errors.Is(m.last.err, err) }
 
 // lacksQuorum reports whether a member says that it has no quorum, and is right because a mishap has taken the disks.
 func (s *site) lacksQuorum(m *machine) bool {
