@@ -17,7 +17,13 @@ const ProfileLifecycle = "lifecycle"
 
 // live runs the life, inside the bubble.
 func (r *run) live() error {
-	r.life = lifecycle.NewPlan(r.cfg.Seed).Live(r.cfg.Steps, recorder{r})
+	plan := lifecycle.NewPlan(r.cfg.Seed)
+	for _, n := range r.cfg.Steps {
+		if n < 0 || n >= plan.Len() {
+			return fmt.Errorf("there is no step %d: this seed has the steps 0 to %d", n, plan.Len()-1)
+		}
+	}
+	r.life = plan.Live(r.cfg.Steps, recorder{r})
 	pause(context.Background(), teardown)
 	if f := r.life.Failure; f != nil {
 		return fmt.Errorf("%s: %s", f.Kind, f.Detail)
@@ -25,23 +31,32 @@ func (r *run) live() error {
 	return nil
 }
 
-// shrink returns the shortest run that fails as r has, or r itself.
+// shrink returns a run with fewer steps that fails as r has, or r itself.
 func (r *run) shrink(t *testing.T) *run {
 	shortest, first := r, r.life.Failure
 	if first == nil || r.cfg.Steps != nil {
 		return r
 	}
-	lifecycle.NewPlan(r.cfg.Seed).Shrink(first, func(steps []int) bool {
+	attempt := func(steps []int) (again *run, failsAlike bool) {
 		runtime.GC() // a replay has turned the collector off
-		again := newRun(r.cfg, r.plan)
+		again = newRun(r.cfg, r.plan)
 		again.cfg.Steps = steps
 		again.bubble(t)
-		same := again.life.Failure != nil && again.life.Failure.Kind == first.Kind
-		if same {
+		return again, again.life.Failure != nil && again.life.Failure.Kind == first.Kind
+	}
+	lifecycle.NewPlan(r.cfg.Seed).Shrink(first, func(steps []int) bool {
+		again, fails := attempt(steps)
+		if fails && !tracing() { // the order of goroutines varies, and a lucky failure would be hard to repeat
+			again, fails = attempt(steps)
+		}
+		if fails {
 			shortest = again
 		}
-		return same
+		return fails
 	})
+	if shortest != r {
+		t.Logf("the failure below has been shrunk. With all steps, the report is %s, and the command is: %s", r.save(t), r.again())
+	}
 	return shortest
 }
 

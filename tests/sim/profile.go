@@ -44,7 +44,7 @@ func profileOf(name string) (profile, bool) {
 }
 
 // ProfileInSoak returns the profile of a seed in a long run. It gives a quarter of the seeds to the operator of replicas,
-// an eighth to the orchestrator and a sixteenth to whole lives, because no seed chooses those by itself.
+// an eighth to the orchestrator and a sixteenth to whole lives, because no seed chooses those by itself. cmd/soak adds more lives.
 func ProfileInSoak(seed uint64) string {
 	switch seed % 16 {
 	case 0, 4, 8, 12:

@@ -53,20 +53,7 @@ func (r *run) report(t *testing.T) {
 			return
 		}
 	}
-	var b strings.Builder
-	fmt.Fprintf(&b, "seed %d: %v\nAgain: %s\n", r.cfg.Seed, r.settings(), r.again())
-	for _, f := range r.failures {
-		fmt.Fprintf(&b, "FAILED: %s\n", f)
-	}
-	head := b.String()
-	fmt.Fprintf(&b, "\nThe nemesis:\n%s\nWhat the members did:\n%s\nThe history:\n", r.log.all("nemesis"), r.log.all(""))
-	if r.load != nil {
-		r.load.WriteHistory(&b)
-	}
-	name := filepath.Join(r.cfg.Out, fmt.Sprintf("replkv-sim-%d.txt", r.cfg.Seed))
-	if err := os.WriteFile(name, []byte(b.String()), 0o644); err != nil {
-		t.Logf("could not write the complete report: %v", err)
-	}
+	head, name := r.head(), r.save(t)
 	if !r.failed() {
 		t.Logf("the report is in %s", name)
 		return
@@ -80,4 +67,32 @@ func (r *run) report(t *testing.T) {
 		timeline = timeline[:maxShown] + "... (cut here)\n"
 	}
 	t.Errorf("%s\nThe nemesis:\n%s\nWhat the members did:\n%s\nWith the history of all operations: %s", head, r.log.all("nemesis"), timeline, name)
+}
+
+// head returns the settings, the commands and the failures.
+func (r *run) head() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "seed %d: %v\nAgain: %s\n", r.cfg.Seed, r.settings(), r.again())
+	for _, f := range r.failures {
+		fmt.Fprintf(&b, "FAILED: %s\n", f)
+	}
+	return b.String()
+}
+
+// save writes the complete report, and returns the name of its file.
+func (r *run) save(t *testing.T) (name string) {
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s\nThe nemesis:\n%s\nWhat the members did:\n%s\nThe history:\n", r.head(), r.log.all("nemesis"), r.log.all(""))
+	if r.load != nil {
+		r.load.WriteHistory(&b)
+	}
+	name = fmt.Sprintf("replkv-sim-%d", r.cfg.Seed)
+	if r.cfg.Steps != nil {
+		name += "-steps"
+	}
+	name = filepath.Join(r.cfg.Out, name+".txt")
+	if err := os.WriteFile(name, []byte(b.String()), 0o644); err != nil {
+		t.Logf("could not write the complete report: %v", err)
+	}
+	return name
 }

@@ -29,8 +29,7 @@ func (s *site) recreate() {
 		for _, name := range s.provider.bucket.Names("") {
 			s.provider.bucket.Write(name, nil)
 		}
-		s.ledger.waive(everyWrite)
-		s.ledger.forgetMoments()
+		s.ledger.reset()
 		s.mishaps.forget()
 		s.killAt(pick(s.dice, s.anyMoment(), atFounding, atFounding))
 		s.resume(pick(s.dice, 100*ms, 5*second))
@@ -218,6 +217,7 @@ func (s *site) replaceCutOff() {
 	s.Note("the node of %s is cut off for %v", old.id, d.Round(second))
 	s.isolate(old.host, d)
 	s.mishaps.cuts.extend(d)
+	old.away = true
 	if s.dice.percent(50) {
 		s.beginOutage(outage{symptom: hangs, only: old}, d)
 	}

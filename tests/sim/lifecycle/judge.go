@@ -17,7 +17,7 @@ import (
 // audit judges the data that a process serves, and reports whether it could read it. From then on, the store must keep
 // what it has shown, and what it lacks must not come back.
 func (l *ledger) audit(p *process) bool {
-	standing := l.snapshot(everyWrite)
+	counted := l.snapshot(everyWrite)
 	items, err := scan(p, replkv.All())
 	history := p.lineage()
 	if err != nil {
@@ -25,7 +25,7 @@ func (l *ledger) audit(p *process) bool {
 	}
 	l.site.Count(countAudits)
 	l.mu.Lock()
-	needed := slices.DeleteFunc(slices.Clone(standing), func(w write) bool {
+	needed := slices.DeleteFunc(slices.Clone(counted), func(w write) bool {
 		return l.exposed[w.lineage] && !isArchived(&w) && (w.lineage != history || history == lineage{})
 	})
 	l.mu.Unlock()
@@ -34,7 +34,7 @@ func (l *ledger) audit(p *process) bool {
 		revisions[w.key] = w.revision
 	}
 	known := map[string]bool{}
-	for _, w := range standing {
+	for _, w := range counted {
 		known[w.key] = true
 	}
 	lost := 0
@@ -44,7 +44,7 @@ func (l *ledger) audit(p *process) bool {
 			l.seeLocked(w, revision, history)
 		case present:
 			w.lineage, w.waived = history, false
-		case w.waived || known[w.key] && w.standing():
+		case w.waived || known[w.key] && w.counts():
 			if w.gone = true; !w.waived {
 				lost++
 			}
@@ -108,17 +108,19 @@ func failed(kind, format string, args ...any) *Failure {
 func compare(all []write, items []replkv.Item, needed []write) (present []write, _ *Failure) {
 	stored, registers := map[string]replkv.Item{}, map[string]string{}
 	for _, item := range items {
-		if stored[item.Key] = item; strings.HasPrefix(item.Key, registerPrefix) {
+		if strings.HasPrefix(item.Key, registerPrefix) {
 			registers[item.Key] = string(item.Value)
+		} else {
+			stored[item.Key] = item
 		}
 	}
 	for _, w := range needed {
-		if _, ok := stored[w.key]; !ok && w.standing() {
+		if _, ok := stored[w.key]; !ok && w.counts() {
 			why := cmp.Or(w.archived, "no majority of the disks was lost by a mishap")
 			return nil, failed("a write is lost although "+why, "lacks %v", &w)
 		}
 	}
-	newest := map[lineage]replkv.Revision{}
+	newest, unknown := map[lineage]replkv.Revision{}, maps.Clone(stored)
 	for _, w := range all {
 		switch item, ok := stored[w.key]; {
 		case !ok:
@@ -131,15 +133,19 @@ func compare(all []write, items []replkv.Item, needed []write) (present []write,
 		case w.revision != 0 && w.revision != item.ModRevision:
 			return nil, failed("a write has changed its revision", "has %v at revision %d", &w, item.ModRevision)
 		default:
+			delete(unknown, w.key)
 			w.revision = item.ModRevision
 			present = append(present, w)
 			newest[w.lineage] = max(newest[w.lineage], w.revision)
 		}
 	}
 	for _, w := range all {
-		if _, ok := stored[w.key]; !ok && w.standing() && w.lineage != (lineage{}) && w.revision < newest[w.lineage] {
+		if _, ok := stored[w.key]; !ok && w.counts() && w.lineage != (lineage{}) && w.revision < newest[w.lineage] {
 			return nil, failed("a write is lost although a later one is kept", "lacks %v, but has revision %d", &w, newest[w.lineage])
 		}
+	}
+	if len(unknown) > 0 {
+		return nil, failed("a key was never written", "has %v", slices.Sorted(maps.Keys(unknown)))
 	}
 	slices.SortFunc(present, func(a, b write) int { return cmp.Compare(a.revision, b.revision) })
 	if model := replay(present); !maps.Equal(model, registers) {

@@ -79,5 +79,6 @@ const (
 	countDiskErrors     = "disk operations that failed"
 	countWrites         = "writes acknowledged in lives"
 	countClientWrites   = "writes acknowledged to a client in lives"
+	countStandIns       = "survivors that had to complete the archive"
 	countPruned         = "deletions from archives"
 )

@@ -32,21 +32,21 @@ type write struct {
 	refused  bool // its error said that it was not done
 
 	// The fields below are set once a caller has seen the write, in its answer or in the data.
-	revision replkv.Revision
-	acked    time.Time
-	lineage  lineage // in which it was seen last
-	archived string  // why the archive must have it, or ""
-	landmark bool    // the archive can restore the moment before it, once it has the write
-	waived   bool    // a person has chosen a history that may lack it
-	gone     bool    // an audit has found that it is lost, as the manual allows
+	revision   replkv.Revision
+	acked      time.Time
+	lineage    lineage // in which it was seen last
+	archived   string  // why the archive must have it, or ""
+	restorable bool    // the archive can restore the moment before it, once it has the write
+	waived     bool    // a person has chosen a history that may lack it
+	gone       bool    // it is lost as the manual allows, or has been undone
 }
 
 func (w *write) String() string {
 	return fmt.Sprintf("%s (through %s, revision %d)", w.key, w.by, w.revision)
 }
 
-// standing reports whether a caller has seen the write, and may still count on it.
-func (w *write) standing() bool {
+// counts reports whether a caller has seen the write, and may still count on it.
+func (w *write) counts() bool {
 	return w.revision != 0 && !w.waived && !w.gone && (w.ttl == 0 || time.Since(w.began) < w.ttl)
 }
 
@@ -63,6 +63,10 @@ type ledger struct {
 	pending []*write              // have a revision, and may lack a promise
 	exposed map[lineage]bool      // may lose the writes that the archive need not have
 	trusted map[lineage]time.Time // since when each has been healthy
+	known   map[lineage]bool      // has been healthy, or has acknowledged a write
+	// highest is the highest revision that a caller has seen. It binds new lineages once the archive has data.
+	highest replkv.Revision
+	binds   bool
 }
 
 func newLedger(s *site) *ledger {
@@ -70,6 +74,7 @@ func newLedger(s *site) *ledger {
 		site:    s,
 		exposed: map[lineage]bool{},
 		trusted: map[lineage]time.Time{},
+		known:   map[lineage]bool{},
 	}
 }
 
@@ -125,10 +130,16 @@ func (l *ledger) acknowledge(a answer, history lineage) {
 	l.site.Count(countWrites)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if a.revision == 0 { // an audit may have been faster
+	if l.binds && !l.known[history] && a.returned <= l.highest && a.revision == 0 {
+		l.site.fail("revisions have fallen", "a new history has returned %d, after %d", a.returned, l.highest)
+	}
+	l.known[history], l.highest = true, max(l.highest, a.returned)
+	if a.revision == 0 {
 		l.seeLocked(a.write, a.returned, history)
 		since, trusted := l.trusted[history]
-		a.landmark = trusted && a.began.Sub(since) > ms
+		a.restorable = trusted && a.began.Sub(since) > ms
+	} else if a.revision != a.returned { // an audit was faster
+		l.site.fail("a write has changed its revision", "the call of %v has returned %d", a.write, a.returned)
 	}
 }
 
@@ -144,8 +155,8 @@ func (l *ledger) promise(history lineage, why string, covers func(*write) bool) 
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.pending = slices.DeleteFunc(l.pending, func(w *write) bool {
-		if w.archived == "" && w.lineage == history && history != (lineage{}) && covers(w) {
-			w.archived = why
+		if w.archived == "" && !w.gone && w.lineage == history && history != (lineage{}) && covers(w) {
+			w.archived, l.binds = why, true
 		}
 		return w.archived != "" || w.gone
 	})
@@ -164,6 +175,7 @@ func (l *ledger) trust(history lineage) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.exposed, history)
+	l.known[history] = true
 	if _, known := l.trusted[history]; !known {
 		l.trusted[history] = time.Now()
 	}
@@ -182,6 +194,20 @@ func (l *ledger) waive(lost func(*write) bool) {
 	l.change(func(w *write) { w.waived = w.waived || w.revision != 0 && lost(w) })
 }
 
+// drop records that a person has undone writes, which must therefore stay gone.
+func (l *ledger) drop(undone func(*write) bool) {
+	l.change(func(w *write) { w.gone = w.gone || w.revision != 0 && undone(w) })
+}
+
+// reset records that the store has been deleted with its archive.
+func (l *ledger) reset() {
+	l.drop(everyWrite)
+	l.forgetMoments()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.highest, l.binds = 0, false
+}
+
 // recoverFrom records that a person continues with a directory that had applied a revision.
 func (l *ledger) recoverFrom(history lineage, applied replkv.Revision) {
 	l.waive(func(w *write) bool { return w.lineage == history && w.revision > applied })
@@ -193,16 +219,16 @@ func (l *ledger) recoverFrom(history lineage, applied replkv.Revision) {
 
 // forgetMoments is called when past times may have become impossible to restore.
 func (l *ledger) forgetMoments() {
-	l.change(func(w *write) { w.landmark = false })
+	l.change(func(w *write) { w.restorable = false })
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	clear(l.trusted)
 }
 
-// snapshot returns copies of the standing writes for which chosen is true.
+// snapshot returns copies of the writes that count, and for which chosen is true.
 func (l *ledger) snapshot(chosen func(*write) bool) (copies []write) {
 	l.change(func(w *write) {
-		if w.standing() && chosen(w) {
+		if w.counts() && chosen(w) {
 			copies = append(copies, *w)
 		}
 	})
@@ -214,9 +240,9 @@ func (l *ledger) anyArchived() bool { return len(l.snapshot(isArchived)) > 0 }
 // pastMoment returns a time that the archive must be able to restore.
 func (l *ledger) pastMoment(d *dice) (_ time.Time, ok bool) {
 	retained := l.site.archive.Retention - 30*second
-	landmarks := l.snapshot(func(w *write) bool { return w.landmark && isArchived(w) && time.Since(w.began) < retained })
-	if len(landmarks) == 0 {
+	after := l.snapshot(func(w *write) bool { return w.restorable && isArchived(w) && time.Since(w.began) < retained })
+	if len(after) == 0 {
 		return time.Time{}, false
 	}
-	return pick(d, landmarks...).began.Add(-ms), true
+	return pick(d, after...).began.Add(-ms), true
 }

@@ -64,6 +64,7 @@ func TestCompare(t *testing.T) {
 		"a lost write is back":                         func(h *history) { h.writes[1].gone = true },
 		"a write has taken effect twice":               func(h *history) { h.items[1].CreateRevision-- },
 		"a write has changed its revision":             func(h *history) { h.writes[1].revision++ },
+		"a key was never written":                      func(h *history) { h.items = append(h.items, replkv.Item{Key: "c"}) },
 		"the data differs from the model":              func(h *history) { h.items[2].Value = []byte("a") },
 	} {
 		var h history

@@ -19,6 +19,7 @@ type machine struct {
 	last     *process      // the one that has ended last
 	due      time.Time     // of its next start
 	exits    int           // how often its program has ended by itself since all were healthy
+	away     bool          // it has been down or cut off since all were healthy
 	moves    bool          // it gets a new address at its next start
 	held     bool          // it does not start until a step resumes it
 	leaving  bool          // it is deleted once its process has ended
@@ -34,6 +35,14 @@ func (m *machine) serves() bool {
 }
 
 func (m *machine) ready() bool { return m.serves() && m.process.ready() }
+
+// mayHaveJoined reports whether the machine's disk may belong to a cluster.
+func (m *machine) mayHaveJoined() bool {
+	if m.serves() {
+		return m.volume.seen.Cluster != [16]byte{}
+	}
+	return m.process != nil && m.process.db.Load() != nil || m.last != nil && m.last.volume == m.volume
+}
 
 func (m *machine) trouble() string {
 	switch {
@@ -138,7 +147,8 @@ func (s *site) observe() {
 	for _, m := range s.machines {
 		if p := m.process; p != nil {
 			if status, ok := p.status(); ok {
-				m.volume.seen, p.observed = status, true
+				m.volume.see(status)
+				p.observed = true
 				s.relyOnStatus(&status, p)
 			}
 		}
@@ -156,6 +166,7 @@ func (s *site) reap(m *machine) {
 	p := m.process
 	<-p.saved
 	m.process, m.last, m.volume.fs = nil, p, p.left
+	m.away, s.interrupted = true, s.interrupted || !p.stoppedCleanly()
 	down := spread(s.dice, 100*ms, 8*second)
 	switch {
 	case p.signal != "" && p.fate == exited:
@@ -190,7 +201,7 @@ func (s *site) reap(m *machine) {
 // destroyDisk is the loss of the disk of a machine that is down. Without RestoreEmpty, it spares the last copy of the
 // data, because the empty members would begin a new store.
 func (s *site) destroyDisk(m *machine) {
-	hasData := func(other *machine) bool { return other != m && other.volume.whole() }
+	hasData := func(other *machine) bool { return other != m && other.volume.whole }
 	if s.archive.RestoreEmpty || slices.ContainsFunc(s.machines, hasData) {
 		s.discardDisk(m, nil)
 	} else {
@@ -221,6 +232,9 @@ func (s *site) hit(f fate, machines ...*machine) {
 		if s.Note("%s %s", m.id, f); m.process == nil || !m.process.end(f, nil) {
 			down = append(down, m)
 		}
+		if m.process != nil {
+			<-m.process.saved // a trap may have been faster
+		}
 	}
 	s.observe()
 	for _, m := range down {
@@ -237,6 +251,9 @@ func (s *site) signal(m *machine, how signal) {
 	case m.process == nil && (m.leaving || !s.disks):
 		s.discardDisk(m, nil)
 	case m.process != nil && m.process.signal == "":
+		if m.process.db.Load() == nil { // during Open, a program does not handle signals yet
+			how = sigkill
+		}
 		s.Note("%s is stopped by %s", m.id, how)
 		m.process.successor = s.readySpare()
 		m.process.stop(how, s.dice.fork())

@@ -31,9 +31,11 @@ const patience = minute
 func situations() []situation {
 	return []situation{
 		{
-			name:   "a kill before an unused archive has its first base",
-			page:   "known-issues.md#a-crash-in-a-stores-first-moments",
-			holds:  func(s *site, m *machine) bool { return !s.ledger.anyArchived() && allowEmpty.MatchString(m.trouble()) },
+			name: "a kill before an unused archive has its first base",
+			page: "known-issues.md#a-crash-in-a-stores-first-moments",
+			holds: func(s *site, m *machine) bool {
+				return s.interrupted && !s.ledger.anyArchived() && allowEmpty.MatchString(m.trouble())
+			},
 			remedy: func(s *site, m *machine) { s.retire(allowEmpty, m.trouble()) },
 		},
 		{
@@ -54,7 +56,7 @@ func situations() []situation {
 			name: "a founder that was replaced in the first moments",
 			page: "known-issues.md#a-crash-in-a-stores-first-moments",
 			holds: func(s *site, m *machine) bool {
-				return s.shape == byList && !m.volume.whole() && m.exitsWith(replkv.ErrRemoved)
+				return s.shape == byList && s.spares > 0 && s.interrupted && !m.volume.whole && m.exitsWith(replkv.ErrRemoved)
 			},
 			remedy: func(s *site, m *machine) { s.hit(destroyed, m) },
 		},
@@ -73,7 +75,7 @@ func situations() []situation {
 		{
 			name:   "a member with old data after a restore",
 			page:   "troubleshooting.md#an-automatic-restore-needs-help",
-			holds:  func(s *site, m *machine) bool { return s.lacksQuorum(m) && s.hasLeaderBeside(m) },
+			holds:  func(s *site, m *machine) bool { return m.away && s.lacksQuorum(m) && s.hasLeaderBeside(m) },
 			remedy: func(s *site, m *machine) { s.hit(destroyed, m) },
 		},
 		{
@@ -143,7 +145,9 @@ func (s *site) help(one situation, m *machine) {
 	one.remedy(s, m)
 }
 
-func (m *machine) exitsWith(err error) bool { return !m.serves() && m.exits >= 2 && errors.Is(m.last.err, err) }
+func (m *machine) exitsWith(err error) bool {
+	return !m.serves() && m.exits >= 2 && errors.Is(m.last.err, err)
+}
 
 // lacksQuorum reports whether a member says that it has no quorum, and is right because a mishap has taken the disks.
 func (s *site) lacksQuorum(m *machine) bool {

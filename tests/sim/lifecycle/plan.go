@@ -135,6 +135,9 @@ func newSettings(d *dice) settings {
 	return s
 }
 
+// Len returns the number of steps.
+func (p *Plan) Len() int { return len(p.steps) }
+
 // String returns the settings.
 func (p *Plan) String() string {
 	return fmt.Sprintf("%s, %d voters, %d spares, disks %v, RestoreEmpty %v, MaxLoss %v, retention %v, cipher %v, format %d, "+

@@ -76,13 +76,16 @@ func (s *site) checkMajorities() {
 	for _, m := range s.machines {
 		check(&m.volume.seen)
 	}
+	if !slices.ContainsFunc(s.machines, (*machine).mayHaveJoined) { // the next cluster has no excuse yet
+		s.mishaps.forget()
+	}
 }
 
 // hasMajority reports whether most voters in a member's table have their disks.
 func (s *site) hasMajority(table *replkv.Status) bool {
 	voters, whole := votersOf(table), 0
 	for _, id := range voters {
-		if m := s.find(id); m != nil && m.volume.seen.MayVote && m.volume.seen.Lineage == table.Lineage {
+		if m := s.find(id); m != nil && (m.volume.whole || m.volume.seen.MayVote) && m.volume.seen.Lineage == table.Lineage {
 			whole++
 		}
 	}
@@ -101,9 +104,9 @@ func (s *site) relyOnVerdict(wasHealthy bool) {
 	s.ledger.promise(history, "the verdict was healthy", func(w *write) bool { return w.acked.Before(safe) })
 	s.ledger.trust(history)
 	s.mishaps.forget()
-	s.helps = 0
+	s.helps, s.interrupted = 0, false
 	for _, m := range s.machines {
-		m.exits = 0
+		m.exits, m.away = 0, false
 	}
 	if !wasHealthy || s.provider.failed.left() > 0 && time.Since(s.verified) > 10*second {
 		s.checkArchive()
@@ -139,11 +142,12 @@ func (s *site) relyOnShutdown(all []*machine) {
 // relyOnSurvivors is called some time after a majority was lost. A member without a quorum uploads what it has applied,
 // unless it must begin with a base that takes long.
 func (s *site) relyOnSurvivors(survivors []*machine, lost time.Time) {
-	if time.Since(lost) < standInTime || s.lastTrouble() < time.Since(lost) || s.bucket.baseTime > second {
+	if since := time.Since(lost); since < standInTime || -s.provider.failed.left() < since || s.sizedDisks || s.bucket.baseTime > second {
 		return
 	}
 	for _, m := range slices.DeleteFunc(slices.Clone(survivors), func(m *machine) bool { return !m.serves() || m.process.started.After(lost) }) {
 		if seen := &m.volume.seen; seen.LeaderID == "" {
+			s.Count(countStandIns)
 			s.ledger.promise(seen.Lineage, "a member without a quorum had applied it", func(w *write) bool { return w.revision <= seen.Revision })
 		}
 	}

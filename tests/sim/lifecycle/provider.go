@@ -34,7 +34,7 @@ const (
 	refuses      symptom = "refuses"
 	hangs        symptom = "hangs in"
 	losesAnswers symptom = "loses the answers to"
-	flickers     symptom = "fails half of the"
+	flickers     symptom = "often fails"
 )
 
 // outage is a fault of the bucket.

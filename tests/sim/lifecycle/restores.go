@@ -71,7 +71,7 @@ func (s *site) rewind() {
 		return
 	}
 	revision := s.checkPast(at)
-	s.ledger.waive(func(w *write) bool { return w.revision > revision })
+	s.ledger.drop(func(w *write) bool { return w.revision > revision })
 	for _, m := range s.machines {
 		m.volume = newVolume()
 	}

@@ -44,18 +44,19 @@ type Result struct {
 type site struct {
 	settings
 	Recorder
-	dice      *dice // of the present step
-	machines  []*machine
-	peers     string // Config.Peers for the next start
-	serial    int    // the number of the newest pod or address
-	agenda    []task
-	remote    *remote
-	branched  bool      // a deed has given the archive a second branch, which nobody has retired yet
-	overlaps  bool      // two single stores may be running
-	isHealthy bool      // at the latest tick
-	verified  time.Time // when the archive was last restored to check it
-	mishaps   mishaps
-	helps     int // by a person, since all were healthy
+	dice        *dice // of the present step
+	machines    []*machine
+	peers       string // Config.Peers for the next start
+	serial      int    // the number of the newest pod or address
+	agenda      []task
+	remote      *remote
+	branched    bool      // an overlap, or a restore or recovery by hand, has happened since the last audit
+	overlaps    bool      // two single stores may be running
+	interrupted bool      // a process has ended without a clean stop since all were healthy
+	isHealthy   bool      // at the latest tick
+	verified    time.Time // when the archive was last restored to check it
+	mishaps     mishaps
+	helps       int // by a person, since all were healthy
 
 	// Processes use the fields below, too.
 	began      time.Time
@@ -68,6 +69,7 @@ type site struct {
 	jobs       sync.WaitGroup
 	faultsEnd  deadline
 	diskFailed atomic.Bool
+	position   atomic.Int64 // of the present step
 	failure    atomic.Pointer[Failure]
 }
 
@@ -89,22 +91,19 @@ func (p *Plan) Live(steps []int, to Recorder) Result {
 	s.provider = &provider{bucketSettings: p.bucket, dice: s.noise}
 	s.ledger = newLedger(s)
 	s.Count(CountLives)
-	position, done := 0, make(chan struct{})
+	done := make(chan struct{})
 	go func() { // a failure ends this goroutine
 		defer close(done)
 		for i, step := range p.steps {
-			if position = i; steps == nil || slices.Contains(steps, i) {
+			if s.position.Store(int64(i)); steps == nil || slices.Contains(steps, i) || step.kind == firstDeploy {
 				s.take(i, step)
 			}
 		}
-		position, s.dice = len(p.steps), newDice(p.seed+1)
+		s.dice = newDice(p.seed + 1)
 		s.windUp()
 	}()
 	<-done
 	failure := s.failure.Load()
-	if failure != nil {
-		failure.Step = position
-	}
 	s.tearDown()
 	return Result{failure, s.diskFailed.Load()}
 }
@@ -154,8 +153,16 @@ func (s *site) tearDown() {
 
 // fail records a failure, unless there has been one. The steps end at their next tick.
 func (s *site) fail(kind, format string, args ...any) {
-	if s.failure.CompareAndSwap(nil, &Failure{Kind: kind, Detail: fmt.Sprintf(format, args...)}) {
-		s.Note("%s", kind)
+	f := failed(kind, format, args...)
+	if f.Step = int(s.position.Load()); s.failure.CompareAndSwap(nil, f) {
+		s.Recorder.Note("%s", kind)
+	}
+}
+
+// Note adds a line to the history, which ends with the first failure.
+func (s *site) Note(format string, args ...any) {
+	if s.failure.Load() == nil {
+		s.Recorder.Note(format, args...)
 	}
 }
 

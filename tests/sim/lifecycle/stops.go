@@ -30,7 +30,7 @@ func (s *site) loseMajority() {
 	}
 	if s.archive.RestoreEmpty && s.dice.percent(50) {
 		lost := time.Now()
-		s.wait(spread(s.dice, 5*second, 2*standInTime))
+		s.wait(pick(s.dice, spread(s.dice, second, standInTime), standInTime, standInTime))
 		s.relyOnSurvivors(survivors, lost)
 		s.hit(destroyed, slices.DeleteFunc(survivors, func(m *machine) bool { return !s.exists(m) })...)
 	}
@@ -102,6 +102,7 @@ func (s *site) destroyAll() {
 	for _, m := range s.machines {
 		if m.held = true; m.process != nil {
 			m.process.end(unplugged, nil)
+			<-m.process.saved // a trap may have been faster
 		}
 	}
 	s.observe()

@@ -22,7 +22,7 @@ func (s *site) soon(begin func()) {
 
 func (s *site) breakBucket() {
 	begin := func() {
-		d, whom := spread(s.dice, 2*second, 2*minute), "all"
+		d, whom := spread(s.dice, 2*second, 2*minute), "everyone"
 		o := outage{
 			symptom: pick(s.dice, refuses, refuses, hangs, losesAnswers, flickers),
 			verb:    pick(s.dice, "", "", "", "", "put", "get", "list", "delete"),
@@ -34,7 +34,7 @@ func (s *site) breakBucket() {
 		case n < 4:
 			o.before, whom = time.Now(), "the running processes"
 		}
-		s.Note("the bucket %s %s requests of %s for %v", o.symptom, cmp.Or(o.verb, "any"), whom, d.Round(second))
+		s.Note("the bucket %s %s requests of %s for %v", o.symptom, cmp.Or(o.verb, "all"), whom, d.Round(second))
 		s.beginOutage(o, d)
 	}
 	if s.dice.percent(50) {
@@ -48,6 +48,7 @@ func (s *site) partition() {
 	s.soon(func() {
 		m, other, d := s.victim(), pick(s.dice, s.machines...), spread(s.dice, second, 70*second)
 		s.mishaps.cuts.extend(d)
+		m.away, other.away = true, true
 		if other == m || s.dice.percent(60) {
 			s.Note("%s is cut off for %v", m.id, d.Round(second))
 			s.isolate(m.host, d)

@@ -17,19 +17,22 @@ import (
 
 const volumeBytes = 64 << 20
 
-// volume is a disk. Only the goroutine of the steps uses the first three fields.
+// volume is a disk. Only the goroutine of the steps uses the first four fields.
 type volume struct {
-	fs   *disk.Mem
-	dir  string
-	seen replkv.Status // the latest status of a store on this disk
-	full deadline
-	room atomic.Uint64 // the free bytes while it is full
+	fs    *disk.Mem
+	dir   string
+	seen  replkv.Status // the latest status of a store on this disk
+	whole bool          // it has had data that counts for a quorum
+	full  deadline
+	room  atomic.Uint64 // the free bytes while it is full
 }
 
 func newVolume() *volume { return &volume{fs: disk.NewMem(), dir: "data"} }
 
-// whole reports whether the disk has data that counts for a quorum.
-func (v *volume) whole() bool { return v.seen.MayVote && v.seen.Lineage != [16]byte{} }
+func (v *volume) see(status replkv.Status) {
+	v.seen = status
+	v.whole = v.whole || status.MayVote && status.Lineage != lineage{}
+}
 
 func (v *volume) free() uint64 {
 	if v.full.left() > 0 {
