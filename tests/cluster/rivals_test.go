@@ -191,6 +191,33 @@ func TestLagComesFromListingsAndSurvivesRestart(t *testing.T) {
 	})
 }
 
+// TestRestartGivesNoGraceForOldWrites stops a store before it has recorded its lag, and starts it
+// much later, while the bucket still fails.
+func TestRestartGivesNoGraceForOldWrites(t *testing.T) {
+	for _, failing := range []string{"put", "list"} {
+		synctest.Test(t, func(t *testing.T) {
+			b := &membucket.Bucket{}
+			c := NewCluster(t, 1, slow, archivedTo(b))
+			c.archived()
+			b.SetFaults(func(verb, _ string) membucket.Fault { return map[string]membucket.Fault{failing: membucket.Fail}[verb] })
+			rev := c.writeRound(1, 10)
+			c.Crash(0)
+			time.Sleep(time.Hour)
+			c.Restart(0)
+			c.WaitReady()
+			for range 200 {
+				if h := c.DB(0).Status().Health; h.Cause != replkv.CauseArchive && h.Cause != replkv.CauseFailing {
+					t.Fatalf("while each %s fails, the archive has lacked a write for an hour, but the store is %v", failing, h)
+				}
+				time.Sleep(100 * time.Millisecond)
+			}
+			b.SetFaults(nil)
+			c.within(0, replkv.Healthy, "")
+			c.wantRestored(archive.Source{Bucket: b}, rev)
+		})
+	}
+}
+
 // blind encrypts for a key that it does not have.
 type blind struct{ shifted }
 

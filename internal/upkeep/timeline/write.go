@@ -274,6 +274,7 @@ func (w *writer) publishProgress(m chunkBoundary) {
 		s.Newest = end.Point()
 		if !m.at.IsZero() {
 			w.archived = m
+			w.noteFound(m)
 		}
 	})
 }
