@@ -18,6 +18,12 @@ import (
 // data. That happens if a cluster is lost just after it has admitted a member.
 func TestRestoreInDirectoryOfLostCluster(t *testing.T) {
 	sweep.Heavy(t)
+	t.Run("its child", func(t *testing.T) { restoreInAdmittedDirectory(t, 0) })
+	t.Run("its grandchild", func(t *testing.T) { restoreInAdmittedDirectory(t, 1) })
+}
+
+// restoreInAdmittedDirectory first lets some restores happen in other directories.
+func restoreInAdmittedDirectory(t *testing.T, between int) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		b := &membucket.Bucket{}
@@ -34,6 +40,13 @@ func TestRestoreInDirectoryOfLostCluster(t *testing.T) {
 		c.WaitReady()
 		c.writes(0, "first")
 		c.archived()
+		for range between {
+			c.loseDisks(0, 1, 2)
+			c.says(0, "no sign of life")
+			c.within(2, replkv.Healthy, "")
+			c.writes(0, "between")
+			c.archived()
+		}
 
 		for i, fs := range []*disk.Mem{admitted, disk.NewMem(), disk.NewMem()} {
 			c.Crash(i)
@@ -48,7 +61,7 @@ func TestRestoreInDirectoryOfLostCluster(t *testing.T) {
 		for range 3 { // each leader must find the new timeline
 			c.writes(c.Leader(), "next")
 			c.archived()
-			if list := timelines(t, b, 2); !list[0].Continued || len(list[0].Rivals)+len(list[1].Rivals) > 0 {
+			if list := timelines(t, b, between+2); !list[0].Continued || len(b.Names(".rivals")) > 0 {
 				t.Fatalf("the archive has %+v", list)
 			}
 			leader := c.Leader()

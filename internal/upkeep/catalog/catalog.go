@@ -58,9 +58,13 @@ func (c *Catalog) LinkTimelines() {
 // AllowUnverifiedBases lets a restore use base backups without a checksum where it has nothing
 // else, because the restore verifies them anyway. If other timelines have data, such a backup alone
 // does not make its timeline a branch, because its cluster has never relied on it. Nor does it if it
-// lies beyond the point at which a restore has continued its timeline.
+// lies beyond the point at which a restore has continued its timeline, unless nothing else can be
+// restored.
 func (c *Catalog) AllowUnverifiedBases() {
 	continued := c.ContinuedTimelines()
+	if !slices.ContainsFunc(c.Branches(), func(t *TimelineObjects) bool { return PlanNewest(t) != nil }) {
+		continued = nil
+	}
 	for _, t := range c.Listed {
 		if len(t.Checksums) == 0 && (len(c.Timelines) == 0 || (len(t.Chunks) > 0 && t.ParentPlan == nil)) {
 			t.Checksums = map[string]*Object{}

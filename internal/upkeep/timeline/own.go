@@ -152,11 +152,15 @@ func (h committedLog) splitRecord(x *candidateTimeline, identities []string, ter
 // taken effect here, and was not merely attempted by a member that has then joined the old cluster.
 func (u *Uploader) ownRecords(meta catalog.Metadata) []*catalog.OwnerRecord {
 	own, revision := meta.RecordsWithIdentity(u.identityHashes()), u.cfg.State.State().Revision
-	return slices.DeleteFunc(slices.Clone(own), func(parent *catalog.OwnerRecord) bool {
-		return slices.ContainsFunc(own, func(c *catalog.OwnerRecord) bool {
-			return !c.Split && c.Origin.Timeline == parent.Timeline && revision >= c.Origin.Revision+command.FoundingGap
-		})
-	})
+	lost := map[string]bool{}
+	for _, c := range own {
+		if !c.Split && revision >= c.Origin.Revision+command.FoundingGap {
+			for _, o := range meta.Ancestry(c.Timeline) {
+				lost[o.Timeline] = true
+			}
+		}
+	}
+	return slices.DeleteFunc(own, func(c *catalog.OwnerRecord) bool { return lost[c.Timeline] })
 }
 
 // listCandidates lists the timelines of ownRecords. For the timeline that the member has used
