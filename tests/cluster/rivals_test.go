@@ -205,17 +205,43 @@ func TestRestartGivesNoGraceForOldWrites(t *testing.T) {
 			time.Sleep(time.Hour)
 			c.Restart(0)
 			c.WaitReady()
-			for range 200 {
-				if h := c.DB(0).Status().Health; h.Cause != replkv.CauseArchive && h.Cause != replkv.CauseFailing {
-					t.Fatalf("while each %s fails, the archive has lacked a write for an hour, but the store is %v", failing, h)
-				}
-				time.Sleep(100 * time.Millisecond)
-			}
+			c.staysUnhealthy(0, 20*time.Second)
 			b.SetFaults(nil)
 			c.within(0, replkv.Healthy, "")
 			c.wantRestored(archive.Source{Bucket: b}, rev)
 		})
 	}
+}
+
+func (c *Cluster) staysUnhealthy(i int, d time.Duration) {
+	c.t.Helper()
+	for began := time.Now(); time.Since(began) < d; time.Sleep(100 * time.Millisecond) {
+		if s := c.DB(i).Status(); s.Health.State == replkv.Healthy {
+			c.t.Fatalf("member %d is healthy after %v: %+v", i, time.Since(began), s.Archive)
+		}
+	}
+}
+
+// TestNewLeaderGivesNoGraceForMissedWrites has a leader that has received an old write only just now.
+func TestNewLeaderGivesNoGraceForMissedWrites(t *testing.T) {
+	sweep.Heavy(t)
+	synctest.Test(t, func(t *testing.T) {
+		b := &membucket.Bucket{}
+		c := NewCluster(t, 3, patient(time.Second), archivedTo(b))
+		c.Lead(0)
+		c.archived()
+		c.Crash(2)
+		b.SetFaults(func(verb, _ string) membucket.Fault { return map[string]membucket.Fault{"put": membucket.Fail}[verb] })
+		rev := c.writeRound(1, 10)
+		time.Sleep(2 * time.Minute)
+		c.Restart(2)
+		c.wait("the write", func() bool { return c.DB(2).Status().Revision >= rev })
+		c.within(0, replkv.Degraded, "the archive lacks")
+		c.Lead(2)
+		c.staysUnhealthy(2, 20*time.Second)
+		b.SetFaults(nil)
+		c.within(2, replkv.Healthy, "")
+	})
 }
 
 // blind encrypts for a key that it does not have.

@@ -61,11 +61,9 @@ func (f *followerMonitor) schedule(newest chunkBoundary) {
 	if f.awaited.at.IsZero() && newest.state.Revision > f.seen.state.Revision {
 		f.awaited, f.nextPoll = newest, newest.at.Add(f.cfg.Archive.MaxLoss+firstPollDelay)
 	}
-	found := f.seen
 	if f.awaited.at.IsZero() {
-		f.archivedUntil, found = newest.at, newest
+		f.archivedUntil = newest.at
 	}
-	f.update(func(*archive.Status) { f.noteFound(found) })
 	latest := f.nextFullPlan
 	if term := newest.state.CommandTerm; term != f.term { // a new leader may use other encryption keys
 		f.term, latest = term, newest.at.Add(f.cfg.Archive.MaxLoss)

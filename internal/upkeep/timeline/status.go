@@ -20,7 +20,6 @@ type archiveHealth struct {
 	graceUntil    time.Time   // a follower does not report unreliable before this time
 	wasUnreliable bool        // unreliable was set before the restart, so no new grace period applies
 	seenRevision  kv.Revision // the newest revision that this member, as a follower, has found in the archive
-	knowsLag      bool        // the archive was found to have all that this member had at Open
 	// awaitsFirstBase is true if the cluster was restored without a branch point, so that none of
 	// its writes can be restored until its first base backup. polled is true once the member has
 	// tried to find that out.
@@ -84,9 +83,9 @@ func (u *Uploader) Report() Report {
 	case u.archived.at.Before(u.baseListedAt) && u.lag() > u.cfg.Archive.MaxLoss:
 		// The grace period for a lag is meant for outages, not for the backlog after a base backup.
 		r.Exposed = catalog.ErrBacklog
-	case leads && (!u.status.Uploading || (u.archived.state.Revision < u.inheritedRevision && (u.errs[uploadTask] == nil || !u.knowsLag))):
-		// A new leader cannot know how old the writes are that its predecessor has not archived. An
-		// outage has its grace period only if they cannot be from before this member's start.
+	case leads && (!u.status.Uploading || u.archived.state.Revision < u.inheritedRevision):
+		// A new leader cannot know how old the writes are that its predecessor has not archived, so
+		// an outage has no grace period.
 		r.Exposed = catalog.ErrNewLeader
 	case leads && (u.comparedTimeline == "" || u.comparedTimeline != u.status.Timeline) && (u.errs[uploadTask] == nil || u.mayHaveForked()):
 		// After a recovery, the new timeline is a second branch, and a restore fails until the
@@ -96,11 +95,6 @@ func (u *Uploader) Report() Report {
 		r.Exposed = errors.New("this member has not tried its keys on the archive yet")
 	}
 	return r
-}
-
-// noteFound records that the archive has all writes up to m. u.mu must be held.
-func (u *Uploader) noteFound(m chunkBoundary) {
-	u.knowsLag = u.knowsLag || !m.at.IsZero() && m.state.Index >= u.lastEntryAtOpen.Index
 }
 
 // mayHaveForked reports whether a person has restored the cluster, and this member has not looked

@@ -274,7 +274,6 @@ func (w *writer) publishProgress(m chunkBoundary) {
 		s.Newest = end.Point()
 		if !m.at.IsZero() {
 			w.archived = m
-			w.noteFound(m)
 		}
 	})
 }
