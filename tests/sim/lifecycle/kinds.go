@@ -44,7 +44,7 @@ var (
 		{"restore to a past time", 2, true, hasDisks, (*site).rewind},
 	}
 
-	// troubleKinds has faults that take no time to begin, and so meet the next deed (troubles.go, traps.go).
+	// troubleKinds has faults that go on while the next deed begins (troubles.go, traps.go).
 	troubleKinds = []*kind{
 		{"outage of the bucket", 3, false, nil, (*site).breakBucket},
 		{"partition", 2, false, (*settings).clustered, (*site).partition},

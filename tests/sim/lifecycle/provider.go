@@ -34,6 +34,7 @@ const (
 	refuses      symptom = "refuses"
 	hangs        symptom = "hangs in"
 	losesAnswers symptom = "loses the answers to"
+	crawls       symptom = "crawls in" // an upload makes progress, but does not end
 	flickers     symptom = "often fails"
 )
 
@@ -128,7 +129,14 @@ func isBase(name string) bool { return strings.HasSuffix(name, ".base") }
 
 // Put implements archive.Bucket.
 func (l link) Put(ctx context.Context, name string, r io.Reader, size int64) error {
-	for left := l.baseTime; isBase(name) && left > 0; left -= transferStep {
+	var left time.Duration
+	if o := l.outageFor(l.p, "put"); o.symptom == crawls {
+		left = time.Until(o.until)
+	}
+	if isBase(name) {
+		left += l.baseTime
+	}
+	for ; left > 0; left -= transferStep {
 		if err := l.p.sleep(ctx, min(left, transferStep)); err != nil {
 			return err
 		}

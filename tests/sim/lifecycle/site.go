@@ -126,9 +126,7 @@ func (s *site) take(position int, step step) {
 func (s *site) windUp() {
 	s.Note("the faults end")
 	s.traps.disarm()
-	for s.faultsEnd.left() > 0 { // a fault may begin meanwhile
-		s.wait(s.faultsEnd.left())
-	}
+	s.outlastFaults()
 	s.settle()
 	s.await("a write", func() bool { return s.ledger.write(pick(s.dice, s.machines...).process, s.dice, 0) })
 	s.await("a write of the client", func() bool { return s.remote == nil || s.remote.write() })

@@ -22,9 +22,9 @@ func (s *site) soon(begin func()) {
 
 func (s *site) breakBucket() {
 	begin := func() {
-		d, whom := spread(s.dice, 2*second, 2*minute), "everyone"
+		d, whom := pick(s.dice, spread(s.dice, second, 30*second), spread(s.dice, 30*second, 2*minute)), "everyone"
 		o := outage{
-			symptom: pick(s.dice, refuses, refuses, hangs, losesAnswers, flickers),
+			symptom: pick(s.dice, refuses, crawls, hangs, losesAnswers, flickers),
 			verb:    pick(s.dice, "", "", "", "", "put", "get", "list", "delete"),
 		}
 		switch n := s.dice.intN(10); {
@@ -41,6 +41,16 @@ func (s *site) breakBucket() {
 		begin()
 	} else {
 		s.soon(begin)
+	}
+	if s.dice.percent(30) { // each start or election would distract the verdict from a long lag
+		s.outlastFaults()
+	}
+}
+
+// outlastFaults keeps the deployment running as it is until the faults have ended.
+func (s *site) outlastFaults() {
+	for s.faultsEnd.left() > 0 { // another may begin meanwhile
+		s.wait(s.faultsEnd.left())
 	}
 }
 
