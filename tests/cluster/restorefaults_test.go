@@ -254,3 +254,46 @@ func TestBucketErrorPointsOfRestoringFounder(t *testing.T) {
 		})
 	}
 }
+
+// TestCloseWhileRestoredStateIsInstalled checks that a closing founder does not delete the restored
+// state while raft is still flushing it. The engine would fail, and its goroutines would remain.
+func TestCloseWhileRestoredStateIsInstalled(t *testing.T) {
+	sweep.Heavy(t)
+	synctest.Test(t, func(t *testing.T) {
+		b := archiveOfTwoRuns(t)
+		c := assemble(t, 3, slow, WithConfig(func(_ int, cfg *replkv.Config) {
+			cfg.InitialCluster = nil
+			cfg.Peers = "m0=m0:1,m1=m1:1,m2=m2:1"
+			cfg.Voters = 3
+			cfg.Archive = archive.Config{Bucket: b, RestoreEmpty: true}
+		}))
+		var installs atomic.Bool
+		flushes := make(chan struct{})
+		c.wrap = func(_ int, mem disk.FS) disk.FS {
+			fs := faultfs.New(mem)
+			fs.SetFault(func(o faultfs.Op) error {
+				if o.Is(faultfs.Rename, "/origin") {
+					installs.Store(true)
+				}
+				if o.Is(faultfs.Create, "/fresh/db-") && strings.HasSuffix(o.Path, ".sst") && installs.Swap(false) {
+					close(flushes)
+					time.Sleep(time.Second)
+				}
+				return nil
+			})
+			return fs
+		}
+		for i := range 3 {
+			c.Restart(i)
+		}
+		<-flushes
+		if err := c.DB(0).Close(); err != nil {
+			t.Error(err)
+		}
+		c.wrap = nil
+		c.comeBack()
+		if count, err := c.DB(1).Add(t.Context(), "runs", 1); err != nil || count != 3 {
+			t.Errorf("run 3 has counted %d runs, and got %v", count, err)
+		}
+	})
+}
