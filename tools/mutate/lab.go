@@ -63,7 +63,11 @@ func (t trial) attempts() (out []attempt) {
 	if *hints {
 		seeds = append(seeds, t.seed, t.seed, t.seed) // a seed that has failed before will often, but not always, fail again
 	}
-	for n := range *bound {
+	most := *bound
+	if t.profile == "lifecycle" { // a life takes only some kinds of steps, on one kind of deployment
+		most *= 5
+	}
+	for n := range most {
 		seeds = append(seeds, uint64(n))
 	}
 	for _, n := range seeds {

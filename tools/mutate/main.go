@@ -26,7 +26,7 @@ import (
 
 var (
 	names  = flag.String("run", "", "pattern for the names of the mutants to run (default: all)")
-	bound  = flag.Int("seeds", 60, "how many seeds of the simulation to try before a mutant counts as not caught")
+	bound  = flag.Int("seeds", 60, "how many seeds of the simulation to try before a mutant counts as not caught; five times as many for the profile lifecycle")
 	hints  = flag.Bool("hints", false, "begin with the seed that is known to have caught the mutant")
 	clean  = flag.Bool("clean", true, "rerun each failed test without the mutation, to check that it passes")
 	limit  = flag.Duration("timeout", 4*time.Minute, "time limit for one process")

@@ -56,20 +56,20 @@ var ofBackups = []mutant{
 		file: "internal/upkeep/timeline/shutdown.go",
 		old:  "if f == nil || f.handedOver.Load() {",
 		new:  "if true {",
-		by:   trial{profile: "diskless", seed: 4, why: `is lost although every Shutdown returned nil`},
+		by:   trial{profile: "lifecycle", seed: 24, why: `is lost although .*Shutdown.* returned nil`},
 	},
 	{
 		name: "a cluster is healthy although its archive has no base",
 		file: "internal/upkeep/timeline/health.go",
 		old:  "u.unreliable = p.CheckReliable()",
 		new:  "u.unreliable = nil",
-		by:   trial{profile: "diskless", seed: 3, why: `is lost although the verdict was healthy|in vain for a member that serves|does not start`},
+		by:   trial{profile: "lifecycle", seed: 23, why: `the verdict was healthy|a restore fails|although all members are healthy`},
 	},
 	{
 		name: "a cluster is healthy however far its archive lags",
 		file: "internal/upkeep/health/verdict.go",
 		old:  "archiveGrace = 25 * time.Second",
 		new:  "archiveGrace = time.Hour",
-		by:   trial{profile: "diskless", seed: 5, why: `is lost although the verdict was healthy`},
+		by:   trial{profile: "lifecycle", seed: 0, why: `is lost although the verdict was healthy`},
 	},
 }
