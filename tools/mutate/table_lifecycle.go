@@ -22,7 +22,7 @@ var ofLifecycles = []mutant{
 		file: "internal/member/membership/upgrade.go",
 		old:  "case who.From == x.ID && g.replacesFounder(who, resp):",
 		new:  "case false:",
-		by:   trial{profile: "lifecycle", seed: 79, why: `stuck: degraded: .* has not joined yet`},
+		by:   trial{profile: "lifecycle", seed: 64, why: `stuck: degraded: .* has not joined yet`},
 	},
 	{
 		name: "a sole voter's Close does not upload its last writes",
