@@ -243,7 +243,7 @@ func (op *Op) bodyLen() int {
 	n := 0
 	switch op.Kind {
 	case Set, Delete, DeleteRange:
-		n = 1 + uvarintLen(uint64(len(op.Key))) + len(op.Key)
+		n = 1 + bytesLen(op.Key)
 		if op.Conditional {
 			n += uvarintLen(op.IfRevision)
 		}
@@ -254,7 +254,7 @@ func (op *Op) bodyLen() int {
 			n += uvarintLen(op.TTL)
 		}
 		if op.Kind == DeleteRange {
-			n += uvarintLen(uint64(len(op.To))) + len(op.To) + uvarintLen(op.MaxKeys)
+			n += bytesLen(op.To) + uvarintLen(op.MaxKeys)
 		}
 		if op.Kind == Set {
 			n += len(op.Value)
@@ -264,27 +264,30 @@ func (op *Op) bodyLen() int {
 	case Name:
 		n = len(op.Lineage)
 	case Epoch, Bar:
-		n = uvarintLen(uint64(len(op.Member))) + len(op.Member)
+		n = bytesLen(op.Member)
 	case OpenSession:
-		n = len(op.Session) + uvarintLen(op.Ordinal) + uvarintLen(uint64(len(op.Member))) + len(op.Member)
+		n = len(op.Session) + uvarintLen(op.Ordinal) + bytesLen(op.Member)
 		if len(op.Member) > 0 {
 			n += op.startsLen()
 		}
 	case Compact:
 		n = uvarintLen(op.Revision)
 	case Admit:
-		n = 1 + len(op.Incarnation) + uvarintLen(uint64(len(op.Member))) + len(op.Member)
+		n = 1 + len(op.Incarnation) + bytesLen(op.Member)
 	case Txn:
-		n = len(AppendTxn(nil, op.Txn)) // encodes the transaction twice, which is cheap compared with applying it
+		n = txnLen(op.Txn)
 	case Grant, Revoke, Renew, Expire, Extend, Recreate:
 		n = op.leaseLen()
 	case Spare:
-		n = uvarintLen(uint64(len(op.Member))) + len(op.Member) + uvarintLen(uint64(len(op.Replaces))) + len(op.Replaces)
+		n = bytesLen(op.Member) + bytesLen(op.Replaces)
 	case Raise:
 		n = uvarintLen(uint64(op.Format)) + uvarintLen(op.ConfigIndex)
 	}
 	return n
 }
+
+// bytesLen returns the length of what appendBytes or appendString appends.
+func bytesLen[T []byte | string](b T) int { return uvarintLen(uint64(len(b))) + len(b) }
 
 func uvarintLen(v uint64) int {
 	n := 1

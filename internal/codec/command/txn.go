@@ -36,13 +36,21 @@ const (
 
 func appendRange(dst []byte, r kv.Range) []byte {
 	from, to, open := r.Bounds()
-	switch {
+	switch _, single := r.Single(); {
 	case open:
 		return appendString(append(dst, formOpen), from)
-	case r == kv.Key(from):
+	case single:
 		return appendString(append(dst, formKey), from)
 	}
 	return appendString(appendString(append(dst, formBetween), from), to)
+}
+
+func rangeLen(r kv.Range) int {
+	from, to, open := r.Bounds()
+	if _, single := r.Single(); open || single {
+		return 1 + bytesLen(from)
+	}
+	return 1 + bytesLen(from) + bytesLen(to)
 }
 
 func (d *decoder) keyRange() kv.Range {
@@ -108,6 +116,50 @@ func appendBranch(dst []byte, ops []kv.Op) []byte {
 		}
 	}
 	return dst
+}
+
+// txnLen returns the length of what AppendTxn appends.
+func txnLen(t *kv.Txn) int {
+	n := uvarintLen(uint64(len(t.If)))
+	for i := range t.If {
+		c := &t.If[i]
+		n += 2 + rangeLen(c.Range)
+		if c.Target == kv.TargetValue {
+			n += bytesLen(c.Value)
+		} else {
+			n += uvarintLen(uint64(c.Number))
+		}
+	}
+	return n + branchLen(t.Then) + branchLen(t.Else)
+}
+
+func branchLen(ops []kv.Op) int {
+	n := uvarintLen(uint64(len(ops))) + len(ops)
+	for i := range ops {
+		op := &ops[i]
+		if op.Kind == kv.OpTxn {
+			n += txnLen(op.Txn)
+			continue
+		}
+		n += rangeLen(op.Range)
+		switch op.Kind {
+		case kv.OpSet, kv.OpAdd:
+			n += uvarintLen(uint64(op.Lease)) + 1
+			if op.TTL != 0 {
+				n += uvarintLen(Millis(op.TTL))
+			}
+			if op.Kind == kv.OpAdd {
+				n += uvarintLen(zigzag(op.Delta))
+			} else {
+				n += bytesLen(op.Value)
+			}
+		case kv.OpGet:
+			n += uvarintLen(uint64(op.Limit)) + 1
+		case kv.OpDelete:
+			n++
+		}
+	}
+	return n
 }
 
 func stepFlags(op *kv.Op) (f byte) {
