@@ -40,8 +40,8 @@ var ofSessions = []mutant{
 	{
 		name: "a write with an unknown outcome is resent under a new number",
 		file: "internal/member/consensus/commit.go",
-		old:  "res, err = n.Send(ctx, l, raw)\n",
-		new:  "if res, err = n.Send(ctx, l, raw); err != nil && kv.OutcomeOf(err) != kv.OutcomeNotDone {\n\t\t\treturn notDone(errors.Join(session.ErrLost, kv.ErrInvalidArgument))\n\t\t}\n",
+		old:  "res, err = n.Send(ctx, l, batch)\n",
+		new:  "if res, err = n.Send(ctx, l, batch); err != nil && kv.OutcomeOf(err) != kv.OutcomeNotDone {\n\t\t\treturn notDone(errors.Join(session.ErrLost, kv.ErrInvalidArgument))\n\t\t}\n",
 		by:   trial{profile: "partitions", why: twice},
 	},
 	{

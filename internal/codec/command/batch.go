@@ -43,6 +43,38 @@ func AppendBatchHeader(dst []byte, session SessionID, seq, lowWater uint64, n in
 	return binary.AppendUvarint(dst, uint64(n))
 }
 
+// A Draft is a batch whose last operations are not encoded yet. It refers to their keys and values,
+// so it can wait without a copy of them.
+type Draft struct {
+	Head []byte // the header and the operations before Ops
+	Ops  []*Op
+}
+
+// Size returns the length of the batch's encoding.
+func (d Draft) Size() int {
+	n := len(d.Head)
+	for _, op := range d.Ops {
+		n += OpLen(op)
+	}
+	return n
+}
+
+func (d Draft) appendTo(dst []byte) []byte {
+	dst = append(dst, d.Head...)
+	for _, op := range d.Ops {
+		dst = AppendOp(dst, op)
+	}
+	return dst
+}
+
+// Encode returns the batch's encoding, which does not refer to Ops.
+func (d Draft) Encode() []byte {
+	if len(d.Ops) == 0 {
+		return d.Head
+	}
+	return d.appendTo(make([]byte, 0, d.Size()))
+}
+
 // MaxBatchHeader is the maximum length of a batch's header.
 const MaxBatchHeader = 16 + 3*binary.MaxVarintLen64
 

@@ -59,8 +59,8 @@ func (e *Envelope) flags() (f byte) {
 	return f
 }
 
-// AppendEnvelope appends the encoding of e.
-func AppendEnvelope(dst []byte, e Envelope) []byte {
+// AppendEnvelope appends the encoding of e, with further batches after those of e.
+func AppendEnvelope(dst []byte, e Envelope, further ...Draft) []byte {
 	start := len(dst)
 	flags := e.flags()
 	if flags != 0 {
@@ -76,10 +76,12 @@ func AppendEnvelope(dst []byte, e Envelope) []byte {
 	}
 	dst = binary.AppendUvarint(dst, e.Group)
 	dst = binary.AppendUvarint(dst, e.TimeMillis)
-	dst = binary.AppendUvarint(dst, uint64(len(e.Batches)))
+	dst = binary.AppendUvarint(dst, uint64(len(e.Batches)+len(further)))
 	for _, b := range e.Batches {
-		dst = binary.AppendUvarint(dst, uint64(len(b)))
-		dst = append(dst, b...)
+		dst = appendBytes(dst, b)
+	}
+	for _, d := range further {
+		dst = d.appendTo(binary.AppendUvarint(dst, uint64(d.Size())))
 	}
 	return binary.LittleEndian.AppendUint32(dst, crc32.Checksum(dst[start:], castagnoli))
 }

@@ -26,11 +26,13 @@ func (n *Node) ageSessions(batches []*queuedBatch) {
 		return
 	}
 	var openings int
+	n.entries.mu.Lock()
 	for _, b := range batches {
-		if opensForClient(b.raw) {
+		if opensForClient(b.draft.Head) {
 			openings++
 		}
 	}
+	n.entries.mu.Unlock()
 	if openings == 0 {
 		return
 	}

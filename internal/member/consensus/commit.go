@@ -64,8 +64,13 @@ func notDone(err error) error { return &kv.Error{Outcome: kv.OutcomeNotDone, Err
 // is done. Resending the same bytes is safe, because the session applies them only once. If Commit
 // fails, maybe reports whether the batch may have been applied.
 func (n *Node) Commit(ctx context.Context, raw []byte) (res *command.BatchResult, maybe bool, err error) {
+	return n.CommitDraft(ctx, command.Draft{Head: raw})
+}
+
+// CommitDraft is like Commit. The operations are not read after it has returned.
+func (n *Node) CommitDraft(ctx context.Context, batch command.Draft) (res *command.BatchResult, maybe bool, err error) {
 	maybe, err = n.AtLeader(ctx, func(ctx context.Context, l Leader) (err error) {
-		res, err = n.Send(ctx, l, raw)
+		res, err = n.Send(ctx, l, batch)
 		return err
 	}, func(err error) bool {
 		return kv.OutcomeOf(err) == kv.OutcomeNotDone &&
@@ -95,12 +100,12 @@ func (n *Node) Append(ctx context.Context, raw []byte) (index uint64, err error)
 }
 
 // Send proposes a batch once, without retrying.
-func (n *Node) Send(ctx context.Context, l Leader, raw []byte) (*command.BatchResult, error) {
+func (n *Node) Send(ctx context.Context, l Leader, batch command.Draft) (*command.BatchResult, error) {
 	if l.Self {
-		a := n.Submit(ctx, raw)
+		a := n.submit(ctx, batch)
 		return a.Result, a.Err
 	}
-	enc, _, err := n.cfg.Peers.Forward(ctx, l.ID, l.Addr, raw)
+	enc, _, err := n.cfg.Peers.Forward(ctx, l.ID, l.Addr, batch.Encode())
 	if err != nil {
 		return nil, err
 	}

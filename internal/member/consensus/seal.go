@@ -24,9 +24,9 @@ type seal struct {
 var errSealed = fmt.Errorf("%w: the last leader is stopping", kv.ErrClosed)
 
 // submit calls do, unless the seal refuses the batch.
-func (s *seal) submit(ctx context.Context, raw []byte, do func(context.Context, []byte) Answer) Answer {
-	if bytes.HasPrefix(raw, command.NoSession[:]) {
-		return do(ctx, raw)
+func (s *seal) submit(ctx context.Context, batch command.Draft, do func(context.Context, command.Draft) Answer) Answer {
+	if bytes.HasPrefix(batch.Head, command.NoSession[:]) {
+		return do(ctx, batch)
 	}
 	s.writes.Add(1) // before the check, so that Seal waits for each write that passes it
 	defer s.writes.Add(-1)
@@ -38,7 +38,7 @@ func (s *seal) submit(ctx context.Context, raw []byte, do func(context.Context, 
 			return Answer{Err: notDone(err)}
 		}
 	}
-	return do(ctx, raw)
+	return do(ctx, batch)
 }
 
 // Seal makes this member refuse all writes of callers for good. It waits for those in progress,

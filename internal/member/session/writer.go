@@ -82,7 +82,10 @@ const (
 // pendingOp is an operation with a waiting caller. It is reused once the caller has received the
 // result.
 type pendingOp struct {
-	enc   []byte
+	// op refers to the caller's memory, so a waiting write takes none of its own. Only form reads it,
+	// while it is in the queue. A caller that gives up takes it out of the queue for good.
+	op    *command.Op
+	size  int64       // of its encoding
 	order uint64      // order of arrival
 	done  chan Answer // capacity 1
 	batch *openBatch  // set when the operation is sent; guarded by Writer.mu
@@ -132,7 +135,7 @@ func (w *Writer) Batches() uint64 { return w.batches.Load() }
 func (w *Writer) Overloaded() uint64 { return w.overloaded.Load() }
 
 // Do commits one operation. It returns early if ctx or limit is done. If Err is nil, Result
-// contains the operation's status.
+// contains the operation's status. op must not change until Do returns, and is not read afterwards.
 func (w *Writer) Do(ctx, limit context.Context, op *command.Op) Answer {
 	return w.DoIn(ctx, limit, Place{}, op)
 }
@@ -157,23 +160,20 @@ func (w *Writer) DoIn(ctx, limit context.Context, place Place, op *command.Op) A
 	return w.leave(p, w.cfg.Ended(ctx, limit))
 }
 
-// maxPooledOp is the size of the largest buffer that is kept for reuse.
-const maxPooledOp = 16 << 10
-
 func (w *Writer) pending(op *command.Op) *pendingOp {
 	p, ok := w.idle.Get().(*pendingOp)
 	if !ok {
 		p = &pendingOp{done: make(chan Answer, 1)}
 	}
-	p.enc = command.AppendOp(slices.Grow(p.enc[:0], command.OpLen(op)), op)
+	p.op = op
+	p.size = int64(command.OpLen(op))
 	return p
 }
 
 // free returns p to the pool. The caller must already have received the result.
 func (w *Writer) free(p *pendingOp) {
-	if p.batch = nil; cap(p.enc) > maxPooledOp {
-		p.enc = nil
-	}
+	p.op = nil
+	p.batch = nil
 	w.idle.Put(p)
 }
 
@@ -185,14 +185,14 @@ func (w *Writer) enqueue(p *pendingOp, place Place) (alone bool, err error) {
 	if w.closed && place.of == nil {
 		return false, kv.ErrClosed
 	}
-	if w.bytes+int64(len(p.enc)) > w.cfg.MaxQueued {
+	if w.bytes+p.size > w.cfg.MaxQueued {
 		w.overloaded.Add(1)
 		return false, fmt.Errorf("%w: %d bytes of writes are in flight; the limit is %d bytes", kv.ErrOverloaded, w.bytes, w.cfg.MaxQueued)
 	}
 	w.added++
 	p.order = w.added
-	w.bytes += int64(len(p.enc))
-	w.queued += int64(len(p.enc))
+	w.bytes += p.size
+	w.queued += p.size
 	if w.queue = append(w.queue, p); !w.worthLocked() {
 		return false, nil
 	}
@@ -239,8 +239,8 @@ func (w *Writer) leave(p *pendingOp, cause error) Answer {
 	default:
 	}
 	if p.batch == nil {
-		w.bytes -= int64(len(p.enc))
-		w.queued -= int64(len(p.enc))
+		w.bytes -= p.size
+		w.queued -= p.size
 		w.queue = slices.DeleteFunc(w.queue, func(o *pendingOp) bool { return o == p })
 		return Answer{Err: cause, Outcome: kv.OutcomeNotDone}
 	}
@@ -359,7 +359,7 @@ func (w *Writer) form(alone *pendingOp) *openBatch {
 	}
 	size, n := command.MaxBatchHeader, 0
 	for ; n < min(len(w.queue), maxBatchOps); n++ {
-		op := len(w.queue[n].enc)
+		op := int(w.queue[n].size)
 		if n > 0 && (size+op > w.cfg.MaxBatch || size > w.cfg.FullBatch) {
 			break
 		}
@@ -372,8 +372,8 @@ func (w *Writer) form(alone *pendingOp) *openBatch {
 	b := &openBatch{session: w.session, seq: w.seq, sent: time.Now(), ops: ops, waiting: len(ops), cancel: func(error) {}}
 	b.raw = command.AppendBatchHeader(make([]byte, 0, size), w.session, b.seq, low, len(ops))
 	for _, p := range ops {
-		b.raw = append(b.raw, p.enc...)
-		w.queued -= int64(len(p.enc))
+		b.raw = command.AppendOp(b.raw, p.op)
+		w.queued -= p.size
 		p.batch = b
 	}
 	b.flight = w.window.Begin(size)
@@ -404,7 +404,7 @@ func (w *Writer) send(ctx context.Context, b *openBatch) {
 		w.answering--
 		w.awaited -= len(b.ops)
 		for _, p := range crowded {
-			w.bytes += int64(len(p.enc))
+			w.bytes += p.size
 		}
 		w.requeueLocked(crowded)
 		w.signalLocked() // only after all callers have their results, so that their next operations share a batch
@@ -459,7 +459,7 @@ func (w *Writer) ended(b *openBatch, maybe bool, err error) (_ error, again bool
 		err = kv.ErrOutcomeUnknown
 	}
 	for _, p := range b.ops {
-		w.bytes -= int64(len(p.enc))
+		w.bytes -= p.size
 	}
 	w.answering++
 	return err, false
@@ -474,11 +474,11 @@ func (w *Writer) requeueLocked(ops []*pendingOp) {
 	}
 	for _, p := range ops {
 		if p.left {
-			w.bytes -= int64(len(p.enc))
+			w.bytes -= p.size
 			continue
 		}
 		p.batch = nil
-		w.queued += int64(len(p.enc))
+		w.queued += p.size
 		w.queue = append(w.queue, p)
 	}
 	slices.SortFunc(w.queue, func(a, b *pendingOp) int { return cmp.Compare(a.order, b.order) })
