@@ -2,8 +2,11 @@ package raftlog
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/internal/base/hidden"
 )
 
 // StoreLog calls StoreLogs with a single entry.
@@ -17,12 +20,14 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	b, rows, err := encodeEntries(entries)
+	e, err := l.encode(entries)
 	if err != nil {
 		return err
 	}
-	index := entries[0].Index
-	return l.write("StoreLogs", func() error { return l.append(index, b, rows) })
+	return l.write("StoreLogs", func() error {
+		defer l.recycle(e.frame)
+		return l.append(e)
+	})
 }
 
 // CheckEntries returns the total size of the entries' rows, or the error with which StoreLogs would
@@ -43,26 +48,58 @@ func CheckEntries(entries []*raft.Log) (size int64, err error) {
 	return size, nil
 }
 
-// encodeEntries returns a frame with an empty head, and the rows in the frame. It runs on the
-// caller's goroutine: a caller may return before the worker has finished, so the worker must not
-// access the caller's memory.
-func encodeEntries(entries []*raft.Log) (b []byte, rows [][]byte, err error) {
+// encoded is a batch of entries that is ready to be written.
+type encoded struct {
+	frame   []byte     // begins with room for its head
+	rows    [][]byte   // in frame
+	entries []raft.Log // as GetLog returns them
+}
+
+// encode runs on the caller's goroutine: a caller may return before the worker has finished, so the
+// worker must not access the caller's memory.
+func (l *Log) encode(entries []*raft.Log) (encoded, error) {
 	size, err := CheckEntries(entries)
 	if err != nil {
-		return nil, nil, err
+		return encoded{}, err
 	}
-	b = make([]byte, frameHeadBytes, frameHeadBytes+size)
-	rows = make([][]byte, len(entries))
+	var b []byte
+	select {
+	case b = <-l.frames:
+	default:
+	}
+	b = slices.Grow(b[:0], frameHeadBytes+int(size))[:frameHeadBytes]
+	rows := make([][]byte, len(entries))
+	stored := make([]raft.Log, len(entries))
 	for i, entry := range entries {
 		start := len(b)
 		b = appendEntry(b, entry)
-		rows[i] = b[start:len(b):len(b)]
+		rows[i] = b[start:]
+		decodeEntry(entry.Index, rows[i], &stored[i])
+		if *hidden.Of(l) {
+			stored[i].Data = shared(entry.Data)
+			stored[i].Extensions = shared(entry.Extensions)
+		}
 	}
-	return b, rows, nil
+	return encoded{b, rows, stored}, nil
+}
+
+// maxSpareFrame limits the buffer that is kept. It has room for two entries of 1 MiB.
+const maxSpareFrame = 3 << 20
+
+// recycle keeps the buffer of a written frame for the next one, unless the tail refers to it.
+func (l *Log) recycle(b []byte) {
+	if !*hidden.Of(l) || cap(b) > maxSpareFrame {
+		return
+	}
+	select {
+	case l.frames <- b:
+	default:
+	}
 }
 
 // append runs on the worker, like all writes.
-func (l *Log) append(index uint64, b []byte, rows [][]byte) error {
+func (l *Log) append(e encoded) error {
+	index := e.entries[0].Index
 	first, next := l.ends()
 	if next != 0 && index != next {
 		return fmt.Errorf("%w: got entry %d, want %d", ErrGap, index, next)
@@ -87,14 +124,14 @@ func (l *Log) append(index uint64, b []byte, rows [][]byte) error {
 		first = index
 	}
 	at := s.end
-	if err := l.writeFrame(s, frame{kind: frameEntries, first: first, next: index}, b); err != nil {
+	if err := l.writeFrame(s, frame{kind: frameEntries, first: first, next: index}, e.frame); err != nil {
 		return err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s.add(index, at, rows)
-	l.mu.first, l.mu.last = first, index+uint64(len(rows))-1
-	l.mu.tail.add(index, rows)
+	s.add(index, at, e.rows)
+	l.mu.first, l.mu.last = first, index+uint64(len(e.rows))-1
+	l.mu.tail.add(e.entries)
 	return nil
 }
 

@@ -23,7 +23,7 @@ const (
 	maxStableKey    = 1 << 10
 	maxStableValue  = 1 << 20
 	maxBatchBytes   = 1 << 30
-	rowMemoryExtras = 64 // slice headers and allocator overhead for a row in memory
+	rowMemoryExtras = 128 // the raft.Log and allocator overhead for an entry in memory
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -133,12 +133,16 @@ func decodeEntry(index uint64, row []byte, l *raft.Log) {
 		Term:       binary.BigEndian.Uint64(row[1:]),
 		AppendedAt: time.Unix(int64(binary.BigEndian.Uint64(row[9:])), int64(binary.BigEndian.Uint32(row[17:]))).UTC(),
 	}
-	if extensions > 0 {
-		l.Extensions = row[entryHeadBytes:middle:middle]
+	l.Extensions = shared(row[entryHeadBytes:middle])
+	l.Data = shared(row[middle:end])
+}
+
+// shared returns b as readers get it: nil if it is empty, and without room to append.
+func shared(b []byte) []byte {
+	if len(b) == 0 {
+		return nil
 	}
-	if data > 0 {
-		l.Data = row[middle:end:end]
-	}
+	return slices.Clip(b)
 }
 
 // appendState appends all stable values, sorted by key.

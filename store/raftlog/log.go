@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
 
+	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
@@ -28,9 +29,16 @@ var (
 	_ failureReporter        = (*Log)(nil)
 )
 
+// keepsData lets the tail keep the Data of stored entries, as raft's own cache does, so that frames
+// can be reused. Only replkv sets it, because StoreLogs promises others a copy.
+type keepsData = hidden.Field[bool]
+
 // Log is raft's log and stable store. It is safe for concurrent use. Writes run one at a time, in
 // parallel with reads.
 type Log struct {
+	keepsData
+	frames chan []byte // holds a buffer for the next frame, if keepsData is set
+
 	opts   Options
 	dir    string
 	lock   io.Closer // lock on dir
@@ -70,6 +78,7 @@ func Open(dir string, o Options) (*Log, error) {
 	o = o.withDefaults()
 	dir = disk.Resolve(o.FS, dir)
 	l := &Log{opts: o, dir: dir, gate: gate.New(), released: make(chan struct{}), failed: newFailure(o.Logger, o.OnFatal)}
+	l.frames = make(chan []byte, 1)
 	l.mu.tail.limit = o.CacheBytes
 	err := disk.MkdirAll(o.FS, dir)
 	if err == nil {

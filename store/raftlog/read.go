@@ -20,6 +20,9 @@ func (l *Log) GetLog(index uint64, entry *raft.Log) error {
 		return ErrClosed
 	}
 	defer l.gate.Leave()
+	if l.cached(index, entry) {
+		return nil
+	}
 	row, r, err := l.find(index)
 	if err != nil {
 		return err
@@ -54,16 +57,20 @@ type reading struct {
 	generation uint64
 }
 
-// find returns the row of an entry if it is in memory. Otherwise, it returns which rows to read:
+// cached sets entry, if the tail has it.
+func (l *Log) cached(index uint64, entry *raft.Log) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mu.tail.get(index, entry)
+}
+
+// find returns the row of an entry if it has been read ahead. Otherwise, it returns which rows to read:
 // the entry's own and some that follow. The caller must then release the segment.
 func (l *Log) find(index uint64) ([]byte, reading, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.mu.last == 0 || index < l.mu.first || index > l.mu.last {
 		return nil, reading{}, raft.ErrLogNotFound
-	}
-	if row := l.mu.tail.get(index); row != nil {
-		return row, reading{}, nil
 	}
 	if row := l.mu.ahead.get(index); row != nil {
 		return row, reading{}, nil

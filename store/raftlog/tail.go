@@ -1,6 +1,10 @@
 package raftlog
 
-import "time"
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+)
 
 // tailAge is how long a row stays in the cache at least, if there is room. Followers and the archive
 // read an entry within seconds. Without this limit, a quiet store would fill the cache for days.
@@ -15,7 +19,7 @@ type tail struct {
 	bytes int64
 	first uint64
 	head  int
-	rows  [][]byte
+	rows  []raft.Log
 
 	// The rows below the index mark were added before markedAt.
 	mark     uint64
@@ -24,15 +28,17 @@ type tail struct {
 
 func (t *tail) len() int { return len(t.rows) - t.head }
 
-func (t *tail) get(index uint64) []byte {
+func (t *tail) get(index uint64, entry *raft.Log) bool {
 	if index < t.first || index-t.first >= uint64(t.len()) {
-		return nil
+		return false
 	}
-	return t.rows[t.head+int(index-t.first)]
+	*entry = t.rows[t.head+int(index-t.first)]
+	return true
 }
 
-// add appends the rows, which begin at index first.
-func (t *tail) add(first uint64, rows [][]byte) {
+// add appends at least one row.
+func (t *tail) add(rows []raft.Log) {
+	first := rows[0].Index
 	if t.limit <= 0 {
 		return
 	}
@@ -68,14 +74,14 @@ func (t *tail) dropFrom(index uint64) {
 	for t.len() > 0 && t.first+uint64(t.len())-1 >= index {
 		last := len(t.rows) - 1
 		t.bytes -= rowMemory(t.rows[last])
-		t.rows[last] = nil
+		t.rows[last] = raft.Log{}
 		t.rows = t.rows[:last]
 	}
 }
 
 func (t *tail) dropOldest() {
 	t.bytes -= rowMemory(t.rows[t.head])
-	t.rows[t.head] = nil
+	t.rows[t.head] = raft.Log{}
 	t.head++
 	t.first++
 }
@@ -93,4 +99,4 @@ func (t *tail) compact() {
 
 func (t *tail) reset() { t.rows, t.head, t.bytes = t.rows[:0], 0, 0 }
 
-func rowMemory(row []byte) int64 { return int64(len(row)) + rowMemoryExtras }
+func rowMemory(row raft.Log) int64 { return int64(entryRowBytes(&row)) + rowMemoryExtras }
