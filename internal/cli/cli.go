@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/member/budget"
 )
 
 // Flags is a command's set of flags. The two commands use different libraries for it.
@@ -33,8 +34,9 @@ func DefineScrubInterval(f Flags, p *time.Duration) {
 
 // Open is like replkv.Open, but returns no store and no error if ctx is done first. A single member
 // may restore itself in Open, which takes long, and which the next start repeats if the process
-// exits meanwhile.
+// exits meanwhile. Open also limits the heap of the process.
 func Open(ctx context.Context, cfg replkv.Config) (*replkv.DB, error) {
+	budget.LimitHeap(cfg.CacheBytes)
 	if !cfg.Archive.RestoreEmpty {
 		return replkv.Open(cfg)
 	}
