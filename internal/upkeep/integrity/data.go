@@ -151,15 +151,15 @@ func (c *comparer) compareItems(ctx context.Context, w *itemWalk) *round {
 			return r
 		}
 		busy := float64(c.cfg.Dir.State.State().Revision-revision) > busyRevisions*time.Since(began).Seconds()
-		c.rest(ctx, w, slice, time.Since(began), busy)
+		c.rest(ctx, w, slice, busy)
 		if ctx.Err() != nil {
 			return r
 		}
 	}
 }
 
-// rest pauses after a slice that the members have compared in took, unless all members are idle.
-func (c *comparer) rest(ctx context.Context, w *itemWalk, slice *round, took time.Duration, busy bool) {
+// rest pauses after a slice, unless all members are idle.
+func (c *comparer) rest(ctx context.Context, w *itemWalk, slice *round, busy bool) {
 	if slice.idle() {
 		return
 	}
@@ -168,12 +168,10 @@ func (c *comparer) rest(ctx context.Context, w *itemWalk, slice *round, took tim
 		wait.Pause(ctx, nil, slice.took)
 		return
 	}
-	cost := slice.own.bytes + slice.own.items*itemCost
-	if !busy && c.cfg.Peers.OnTrial() { // a rollout is waiting: work half of the time, or as fast as a scrub if that is faster
-		inScrub := time.Duration(cost) * time.Second / scrubBytesPerSecond
-		wait.Pause(ctx, nil, min(took, inScrub-took))
+	if !busy && c.cfg.Peers.OnTrial() { // a rollout is waiting, and each member hashes on only one processor
 		return
 	}
+	cost := slice.own.bytes + slice.own.items*itemCost
 	if c.rate.Wait(ctx, cost) == nil && busy {
 		wait.Pause(ctx, nil, min(busyPause*slice.took, longestPause))
 	}

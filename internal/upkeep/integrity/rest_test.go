@@ -1,0 +1,35 @@
+package integrity
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/replkv/replkv/internal/member/feed"
+)
+
+type peersOnTrial struct {
+	Peers
+	onTrial bool
+}
+
+func (p peersOnTrial) OnTrial() bool { return p.onTrial }
+
+func TestOnlyAQuietFirstComparisonSkipsItsRest(t *testing.T) {
+	for _, onTrial := range []bool{false, true} {
+		for _, busy := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				c := newComparer(&Config{Peers: peersOnTrial{onTrial: onTrial}}, &feed.Rate{PerSecond: scrubBytesPerSecond}, nil)
+				slice := &round{answers: []answer{{idle: false}}, took: 10 * time.Millisecond}
+				slice.own.bytes = scrubBytesPerSecond
+				began := time.Now()
+				for range 3 {
+					c.rest(t.Context(), &itemWalk{}, slice, busy)
+				}
+				if rested := time.Since(began); (rested == 0) != (onTrial && !busy) {
+					t.Errorf("on trial: %v, busy: %v: it has rested for %v", onTrial, busy, rested)
+				}
+			})
+		}
+	}
+}
