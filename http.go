@@ -24,13 +24,22 @@ import (
 // does, and one that replaces it must set ContentLength.
 //
 // Your server limits connections, their time and their memory. A list that waits gets up to 50 s on top of
-// the server's WriteTimeout. It ends with status 503 when the store or the server begins to shut down.
+// the server's WriteTimeout. If your handlers wrap the ResponseWriter without a method Unwrap, the list
+// returns before that timeout instead. It also returns before the deadline of the request's context. It
+// ends with status 503 when the store or the server begins to shut down, or after 12 s without a leader.
 func (db *DB) ClientHandler(opts ...ServiceOption) http.Handler { return db.webHandler(opts...) }
 
 func (db *DB) webHandler(opts ...ServiceOption) *web.Handler {
 	keys := service.NewKeys(serviceBackend{db}, db.serviceOptions(opts), web.RoomBytes(db.cfg.sizes().Budget)>>20)
-	return &web.Handler{Store: keys, Audit: db.audit, KeyBytes: db.cfg.MaxKeyBytes, ValueBytes: db.cfg.MaxValueBytes,
-		Stopping: db.clients().polls, Shutdowns: &db.clients().servers}
+	return &web.Handler{
+		Store:         keys,
+		Audit:         db.audit,
+		KeyBytes:      db.cfg.MaxKeyBytes,
+		ValueBytes:    db.cfg.MaxValueBytes,
+		Stopping:      db.clients().polls,
+		Shutdowns:     &db.clients().servers,
+		AwaitNoLeader: db.node.AwaitNoLeader,
+	}
 }
 
 // ServeHTTPS serves the routes of [DB.ClientHandler] to the holders of credentials from

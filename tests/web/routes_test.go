@@ -173,11 +173,11 @@ func TestMemberThatIsCutOff(t *testing.T) {
 		s.want(503, `"outcome":"OUTCOME_UNKNOWN"`, "PUT /v1/keys/other", "")
 		_, err := s.DB(1).Set(s.Context(), "k", []byte("new"))
 		s.must(err)
-		s.want(503, "OUTCOME_NOT_DONE", "GET /v1/keys/k", "")
-		s.want(503, "OUTCOME_NOT_DONE", "GET /v1/keys?prefix=k", "")
-		if got := <-waiting; got.status != 503 || time.Since(began) >= time.Minute {
+		if got := <-waiting; got.status != 503 || time.Since(began) >= 20*time.Second {
 			s.Errorf("a list has waited for %v: %+v", time.Since(began), got)
 		}
+		s.want(503, "OUTCOME_NOT_DONE", "GET /v1/keys/k", "")
+		s.want(503, "OUTCOME_NOT_DONE", "GET /v1/keys?prefix=k", "")
 		s.Heal()
 		s.WaitReady()
 		s.want(200, "new", "GET /v1/keys/k", "")

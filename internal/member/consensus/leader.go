@@ -234,6 +234,28 @@ func (n *Node) Leadership() context.Context {
 	return leadership
 }
 
+// AwaitNoLeader returns true once this member has known no leader for d without a break. It returns
+// false if ctx is done first, or if the member stops.
+func (n *Node) AwaitNoLeader(ctx context.Context, d time.Duration) bool {
+	var overdue <-chan time.Time
+	for n.cfg.Ctx.Err() == nil {
+		l, leadership := n.leader.current()
+		if l.ID != "" {
+			overdue = nil
+		} else if overdue == nil {
+			overdue = time.After(d)
+		}
+		select {
+		case <-leadership.Done():
+		case <-overdue:
+			return true
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return false
+}
+
 // LastElection returns the latest change of leader.
 func (n *Node) LastElection() Election { return n.leader.last() }
 

@@ -5,14 +5,10 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"net/http"
-	"time"
 	"unicode/utf8"
 
 	"github.com/replkv/replkv/internal/base/audit"
-	"github.com/replkv/replkv/internal/serve/netlimit"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -21,8 +17,6 @@ const (
 	pageItems, pageBytes = audit.ManyKeys, 1 << 20
 	// itemBytes is about how much memory an item takes besides its key and its value.
 	itemBytes = 128
-	// longestWait and lastList together stay below the minute that proxies commonly allow.
-	longestWait, lastList = 50 * time.Second, 8 * time.Second
 )
 
 type page struct {
@@ -34,9 +28,10 @@ type page struct {
 func (c *call) list(req request) error {
 	keys := req.from.keys()
 	if req.wait != nil {
-		if err := c.awaitChange(keys, *req.wait); err == errUnchanged {
+		forWait, forList := c.divideTime()
+		if err := c.awaitChange(keys, *req.wait, forWait); err == errUnchanged {
 			var cancel context.CancelFunc
-			c.ctx, cancel = context.WithTimeout(c.ctx, lastList)
+			c.ctx, cancel = context.WithTimeout(c.ctx, forList)
 			defer cancel()
 		} else if err != nil {
 			return err
@@ -89,58 +84,6 @@ func (c *call) scan(from cursor, hold *hold) (p page, need int, _ error) {
 	}
 	hold.resize(size)
 	return p, 0, nil
-}
-
-var (
-	errUnchanged = errors.New("nothing has changed")
-	errManyPolls = refuse(kv.ErrOverloaded, "too many lists are waiting on this member")
-)
-
-// awaitChange returns nil or errUnchanged when it is time to list the keys.
-func (c *call) awaitChange(keys kv.Range, after kv.Revision) error {
-	if c.link != nil {
-		select {
-		case c.link.polls <- struct{}{}:
-			defer func() { <-c.link.polls }()
-			defer netlimit.Excuse(c.link.own)()
-		default:
-			return errManyPolls
-		}
-	}
-	ctx, end := context.WithCancelCause(c.ctx) // with a deadline, the watch would wait that long for a leader
-	defer end(nil)
-	defer time.AfterFunc(longestWait, func() { end(errUnchanged) }).Stop()
-	stop := func() { end(kv.ErrClosed) }
-	defer context.AfterFunc(c.Stopping, stop)()
-	if srv, ok := ctx.Value(http.ServerContextKey).(*http.Server); ok {
-		defer context.AfterFunc(c.shutdownOf(srv), stop)()
-		if srv.WriteTimeout > 0 { // it has begun with the request
-			_ = http.NewResponseController(c.w).SetWriteDeadline(time.Now().Add(longestWait + srv.WriteTimeout)) // a wrapper may hide the method
-		}
-	}
-	for _, err := range c.Store.Watch(ctx, keys, kv.AfterRevision(after)) {
-		switch cause := context.Cause(ctx); {
-		case err == nil, errors.Is(err, kv.ErrCompacted):
-			return nil
-		case cause == errUnchanged:
-			return cause
-		case cause == kv.ErrClosed:
-			return refuse(cause, "this member is stopping")
-		}
-		return err
-	}
-	return nil
-}
-
-// shutdownOf returns a context that is done once Shutdown has been called, which waits for all requests.
-func (h *Handler) shutdownOf(srv *http.Server) context.Context {
-	known, ok := h.Shutdowns.Load(srv)
-	if !ok {
-		ctx, cancel := context.WithCancel(context.Background())
-		srv.RegisterOnShutdown(cancel)
-		known, _ = h.Shutdowns.LoadOrStore(srv, ctx)
-	}
-	return known.(context.Context)
 }
 
 // write sends the page as JSON. It encodes piece by piece, because escapes can make a value six times

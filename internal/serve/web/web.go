@@ -15,6 +15,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
@@ -38,6 +39,8 @@ type Handler struct {
 	// Shutdowns has a context.Context for each *http.Server, which is done once its Shutdown has begun.
 	// The handlers of a store share it, because a server keeps each hook for good.
 	Shutdowns *sync.Map
+	// AwaitNoLeader returns true once the member has known no leader for d, and false if ctx is done first.
+	AwaitNoLeader func(ctx context.Context, d time.Duration) bool
 }
 
 // call is a request that is being served.
