@@ -21,13 +21,21 @@ func (f *credentialsFile) run(ctx context.Context, program []string) (credential
 	}
 	var printed struct {
 		AccessKeyID, SecretAccessKey, SessionToken string
-		Expiration                                 time.Time
+		Expiration                                 json.RawMessage
 	}
 	if json.Unmarshal(out, &printed) != nil || printed.AccessKeyID == "" { // minio would go on unsigned without keys
 		return credentials.Value{}, fmt.Errorf("the credential_process in the file %q has not printed JSON with AccessKeyId and SecretAccessKey", f.path)
 	}
-	return credentials.Value{AccessKeyID: printed.AccessKeyID, SecretAccessKey: printed.SecretAccessKey, SessionToken: printed.SessionToken,
-		Expiration: printed.Expiration, SignerType: credentials.SignatureV4}, nil
+	keys := credentials.Value{
+		AccessKeyID:     printed.AccessKeyID,
+		SecretAccessKey: printed.SecretAccessKey,
+		SessionToken:    printed.SessionToken,
+		SignerType:      credentials.SignatureV4,
+	}
+	if printed.Expiration != nil && json.Unmarshal(printed.Expiration, &keys.Expiration) != nil {
+		return credentials.Value{}, fmt.Errorf("the credential_process in the file %q has printed an Expiration that is not a time such as 2030-01-31T12:00:00Z", f.path)
+	}
+	return keys, nil
 }
 
 // printedJSON runs a program, and returns the JSON value that it prints first, or nil if it prints
