@@ -19,6 +19,18 @@ import (
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 
+// loseFirstAnswer makes a Python program miss the answer to its first write, while another sale is counted.
+const loseFirstAnswer = `import subprocess, urllib.request
+send, lost = urllib.request.urlopen, []
+def lossy(request, **options):
+    answer = send(request, **options)
+    if request.method == "PUT" and not lost:
+        lost.append(subprocess.run(["python3", "sell.py"], check=True))
+        raise ConnectionResetError()
+    return answer
+urllib.request.urlopen = lossy
+`
+
 // TestHTTPPage runs the examples of docs/http.md, on other addresses.
 func TestHTTPPage(t *testing.T) {
 	p := openPage(t, "http.md")
@@ -69,6 +81,11 @@ func TestHTTPPage(t *testing.T) {
 	p.must(follower.Await("shop/apples="+strings.Fields(p.run("python3 sell.py"))[0], languagesTimeout))
 	if out := p.run("replkv get shop/apples"); strings.TrimSpace(out) == "10" {
 		t.Errorf("Python has sold nothing")
+	}
+	p.must(os.WriteFile(filepath.Join(p.dir, "lossy.py"), []byte(loseFirstAnswer+p.code("Python", "python")), 0o600))
+	p.run("replkv set shop/apples 10", "python3 lossy.py")
+	if out := p.run("replkv get shop/apples"); strings.Fields(out)[0] != "8" {
+		t.Errorf("after two sales and a lost answer, the value is %s", out)
 	}
 	cluster.Members[0].Kill()
 	p.run(`for key in large1 large2; do head -c 600000 /dev/zero | tr '\0' v | replkv set shop/$key -; done`, "replkv set shop/on-page-2 yes")
