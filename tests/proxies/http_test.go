@@ -59,7 +59,7 @@ func TestHTTPPage(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := startSite(t, program, c.config, c.prefix)
-			s.storesOddKeys()
+			s.storesOddKeys(strings.Count(c.prefix+"/v1/keys/shop", "/"))
 			s.repeatsNoWrite()
 		})
 	}
@@ -142,9 +142,11 @@ func (s *site) send(method, rest, body string) (status int, answer string) {
 	return res.StatusCode, string(text)
 }
 
-func (s *site) storesOddKeys() {
+// depth is the number of segments in the path of the key "shop".
+func (s *site) storesOddKeys(depth int) {
 	t := s.t
-	names := []string{"a b+c%", "https://example.com/", "ann/../bob", "./x", "../../../x", "?a=b&c#d", "%2F", "$1;\r\nü\xff", strings.Repeat("k", 3000)}
+	toRoot := strings.Repeat("../", depth)
+	names := []string{"a b+c%", "https://example.com/", "ann/../bob", "./x", toRoot + "x", "?a=b&c#d", "%2F", "$1;\r\nü\xff", strings.Repeat("k", 3000)}
 	for _, name := range names {
 		key := "shop/" + name
 		path := "/" + url.PathEscape(key)
@@ -164,7 +166,7 @@ func (s *site) storesOddKeys() {
 			t.Errorf("listing %.40q: %.100s", key, answer)
 		}
 	}
-	for _, key := range []string{"shop/\x00", "shop/../../../../../x"} {
+	for _, key := range []string{"shop/\x00", "shop/" + toRoot + "../x"} {
 		if status, _ := s.send(http.MethodPut, "/"+url.PathEscape(key), ""); status != http.StatusBadRequest {
 			t.Errorf("writing %q: %d", key, status)
 		}
@@ -203,6 +205,13 @@ func (s *site) repeatsNoWrite() {
 		await(t, "writes", func() bool { return written.Load() > from+300 || t.Failed() })
 	}
 	awaitWrites()
+	for _, follower := range s.members[1:] {
+		check(t, follower.Signal(syscall.SIGSTOP))
+	}
+	time.Sleep(100 * time.Millisecond) // the leader sends writes that it cannot answer, and that will outlive it
 	check(t, s.members[0].Signal(syscall.SIGKILL))
+	for _, follower := range s.members[1:] {
+		check(t, follower.Signal(syscall.SIGCONT))
+	}
 	awaitWrites()
 }
