@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
+	"slices"
 	"testing"
 	"time"
 
@@ -53,8 +54,8 @@ func runMember(dir string) {
 	}
 }
 
-// obey runs "set FIRST END SIZE TTL", "count" or "backup". The answer is a number of keys or of
-// bytes.
+// obey runs "set FIRST END SIZE TTL", "large CALLERS KIND", "count" or "backup". The answer is a
+// number of keys, callers or bytes.
 func obey(db *replkv.DB, line string) (n int, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
@@ -73,6 +74,10 @@ func obey(db *replkv.DB, line string) (n int, err error) {
 		var size counter
 		_, err := db.Backup(ctx, &size)
 		return int(size), err
+	}
+	var kind string
+	if _, err := fmt.Sscanf(line, "large %d %s", &n, &kind); err == nil {
+		return n, callLarge(ctx, slices.Repeat([]replkv.KV{db}, n), kind)
 	}
 	var first, end, size int
 	var ttl time.Duration
