@@ -64,12 +64,14 @@ func TestWaitBehindMiddleware(t *testing.T) {
 	hiding := func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { next.ServeHTTP(opaque{w}, r) })
 	}
-	limiting := func(next http.Handler) http.Handler {
-		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			ctx, cancel := context.WithTimeout(r.Context(), limit)
-			defer cancel()
-			next.ServeHTTP(w, r.WithContext(ctx))
-		})
+	limiting := func(limit time.Duration) func(http.Handler) http.Handler {
+		return func(next http.Handler) http.Handler {
+			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				ctx, cancel := context.WithTimeout(r.Context(), limit)
+				defer cancel()
+				next.ServeHTTP(w, r.WithContext(ctx))
+			})
+		}
 	}
 	for name, c := range map[string]struct {
 		wrap         func(http.Handler) http.Handler
@@ -79,7 +81,8 @@ func TestWaitBehindMiddleware(t *testing.T) {
 		"a wrapper":                    {hiding, limit, limit / 2},
 		"a wrapper and a long timeout": {hiding, time.Minute, 50 * time.Second},
 		"a wrapper and no timeout":     {hiding, 0, 50 * time.Second},
-		"a deadline":                   {limiting, 0, limit / 2},
+		"a deadline":                   {limiting(limit), 0, limit / 2},
+		"a late deadline":              {limiting(time.Hour), 0, 50 * time.Second},
 		"TimeoutHandler":               {func(h http.Handler) http.Handler { return http.TimeoutHandler(h, limit, "") }, time.Minute, limit / 2},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -89,6 +92,7 @@ func TestWaitBehindMiddleware(t *testing.T) {
 				go srv.Serve(app.port)
 				defer srv.Close()
 				s.Lead(1)
+				behind := fmt.Sprint("GET /v1/keys?prefix=k&wait=", s.set("k", "older"))
 				poll := fmt.Sprint("GET /v1/keys?prefix=k&wait=", s.set("k", "old"))
 				began := time.Now()
 				app.want(200, "old", poll, "")
@@ -96,7 +100,13 @@ func TestWaitBehindMiddleware(t *testing.T) {
 					s.Errorf("the list has waited for %v, want %v", took, c.waits)
 				}
 				s.Partition([]int{0}, []int{1, 2})
-				app.want(503, "OUTCOME_NOT_DONE", poll, "")
+				for _, line := range []string{poll, behind} {
+					began := time.Now()
+					app.want(503, "OUTCOME_NOT_DONE", line, "")
+					if took := time.Since(began); took >= min(2*c.waits, 20*time.Second) {
+						s.Errorf("on a member that is cut off, %s has taken %v", line, took)
+					}
+				}
 				s.Heal()
 			})
 		})

@@ -2,7 +2,6 @@ package web
 
 import (
 	"bufio"
-	"context"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -26,17 +25,6 @@ type page struct {
 }
 
 func (c *call) list(req request) error {
-	keys := req.from.keys()
-	if req.wait != nil {
-		forWait, forList := c.divideTime()
-		if err := c.awaitChange(keys, *req.wait, forWait); err == errUnchanged {
-			var cancel context.CancelFunc
-			c.ctx, cancel = context.WithTimeout(c.ctx, forList)
-			defer cancel()
-		} else if err != nil {
-			return err
-		}
-	}
 	hold := c.link.forAnswer()
 	defer hold.release()
 	var p page
@@ -49,7 +37,7 @@ func (c *call) list(req request) error {
 	}
 	logged := len(p.items) >= audit.ManyKeys || req.from == cursor{} // by the Scan
 	if p.more && !logged {
-		c.Audit.Record(c.ctx, audit.Bulk, "range read", "op", "Scan", "keys", keys)
+		c.Audit.Record(c.ctx, audit.Bulk, "range read", "op", "Scan", "keys", req.from.keys())
 	}
 	c.w.Header().Set("Content-Type", "application/json")
 	p.write(bufio.NewWriter(hold.writer(c.w)), req.from.prefix)

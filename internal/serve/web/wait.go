@@ -26,12 +26,36 @@ var (
 	errUnchanged = errors.New("nothing has changed")
 	errManyPolls = refuse(kv.ErrOverloaded, "too many lists are waiting on this member")
 	errCutOff    = refuse(kv.ErrNoLeader, "this member may be missing changes; ask another")
+	errLate      = refuse(context.DeadlineExceeded, "this member could not read the keys in time; ask another")
 	errStopping  = refuse(kv.ErrClosed, "this member is stopping")
 )
 
-// divideTime returns how long a list may wait, and how long it may then read. It is answered before
+// listAfterChange serves a list that waits. It cancels c.ctx instead of giving it a deadline, because
+// a read would wait for a leader until that deadline.
+func (c *call) listAfterChange(req request) error {
+	forWait, forAll := c.divideTime()
+	ctx, end := context.WithCancelCause(c.ctx)
+	defer end(nil)
+	c.ctx = ctx
+	defer time.AfterFunc(forAll, func() { end(errLate) }).Stop()
+	go func() {
+		if c.AwaitNoLeader(ctx, longestWithoutLeader) {
+			end(errCutOff)
+		}
+	}()
+	err := c.awaitChange(req.from.keys(), *req.wait, forWait)
+	if err == nil {
+		err = c.list(req)
+	}
+	if cause := context.Cause(ctx); err != nil && (cause == errLate || cause == errCutOff) {
+		return cause
+	}
+	return err
+}
+
+// divideTime returns how long a list may wait, and how long it may take in all. It is answered before
 // the application's server or handlers give up on it.
-func (c *call) divideTime() (forWait, forList time.Duration) {
+func (c *call) divideTime() (forWait, forAll time.Duration) {
 	total := longestCall
 	if deadline, ok := c.ctx.Deadline(); ok {
 		total = min(total, time.Until(deadline))
@@ -44,10 +68,10 @@ func (c *call) divideTime() (forWait, forList time.Duration) {
 		}
 	}
 	rest := min(total/2, afterWait)
-	return total - rest, rest * 4 / 5
+	return total - rest, total - rest/5
 }
 
-// awaitChange returns nil or errUnchanged when it is time to list the keys.
+// awaitChange returns nil when it is time to list the keys.
 func (c *call) awaitChange(keys kv.Range, after kv.Revision, patience time.Duration) error {
 	if c.link != nil {
 		select {
@@ -58,14 +82,9 @@ func (c *call) awaitChange(keys kv.Range, after kv.Revision, patience time.Durat
 			return errManyPolls
 		}
 	}
-	ctx, end := context.WithCancelCause(c.ctx) // with a deadline, the watch would wait that long for a leader
+	ctx, end := context.WithCancelCause(c.ctx)
 	defer end(nil)
 	defer time.AfterFunc(patience, func() { end(errUnchanged) }).Stop()
-	go func() {
-		if c.AwaitNoLeader(ctx, longestWithoutLeader) {
-			end(errCutOff)
-		}
-	}()
 	stop := func() { end(errStopping) }
 	defer context.AfterFunc(c.Stopping, stop)()
 	if srv, ok := ctx.Value(http.ServerContextKey).(*http.Server); ok {
@@ -73,9 +92,9 @@ func (c *call) awaitChange(keys kv.Range, after kv.Revision, patience time.Durat
 	}
 	for _, err := range c.Store.Watch(ctx, keys, kv.AfterRevision(after)) {
 		switch cause := context.Cause(ctx); {
-		case err == nil, errors.Is(err, kv.ErrCompacted):
+		case err == nil, errors.Is(err, kv.ErrCompacted), cause == errUnchanged:
 			return nil
-		case cause == errUnchanged, cause == errCutOff, cause == errStopping:
+		case cause == errStopping:
 			return cause
 		}
 		return err

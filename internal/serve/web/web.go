@@ -96,6 +96,9 @@ func (c *call) serve() error {
 	case opDelete:
 		return c.delete(req)
 	}
+	if req.wait != nil {
+		return c.listAfterChange(req)
+	}
 	return c.list(req)
 }
 
