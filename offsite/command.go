@@ -15,10 +15,11 @@ import (
 const (
 	blank  = `\s\v\x85\pZ`
 	quoted = `([\w-]+=)?(?:"([^"]*)"|'([^']*)')(?:[` + blank + `]|$)`
+	object = `([^"'` + blank + `]*\{[` + blank + `]*".*?\})(?:[` + blank + `]|$)` // JSON without quotes around it
 )
 
 var (
-	word          = regexp.MustCompile(quoted + `|([^` + blank + `]+)`)
+	word          = regexp.MustCompile(quoted + `|` + object + `|([^` + blank + `]+)`)
 	beforeComment = regexp.MustCompile(`^(?:` + quoted + `|[^#;` + blank + `]*(?:[` + blank + `]|$))*[^#;]*`)
 )
 
@@ -30,8 +31,8 @@ func processLine(text []byte, profile, plain string) string {
 	}
 	literally := ini.LoadOptions{IgnoreInlineComment: true, PreserveSurroundedQuote: true}
 	whole := parseProfile(text, profile, literally)["credential_process"]
-	if whole == plain { // it has no comment
-		return whole
+	if whole == plain || !strings.ContainsAny(whole, `"'`) { // no comment, or no quotes
+		return plain
 	}
 	return beforeComment.FindString(whole)
 }
@@ -39,7 +40,11 @@ func processLine(text []byte, profile, plain string) string {
 // commandOf returns the program and its arguments.
 func commandOf(line string) (command []string) {
 	for _, parts := range word.FindAllStringSubmatch(line, -1) {
-		command = append(command, strings.Join(parts[1:], ""))
+		if json := parts[4]; json != "" {
+			command = append(command, strings.Fields(json)...)
+		} else {
+			command = append(command, strings.Join(parts[1:], ""))
+		}
 	}
 	if len(command) != 1 || command[0] == line {
 		return command
