@@ -33,6 +33,9 @@ http {
 }
 `
 
+// authentication is what the page tells its reader to add. It refuses one user.
+const authentication = `auth_request /auth; location = /auth { if ($http_user = refused) { return 401; } return 204; } `
+
 // TestHTTPPage runs the configurations of docs/http.md, on other addresses.
 func TestHTTPPage(t *testing.T) {
 	if os.Getenv("REPLKV_PROXIES") == "" {
@@ -59,7 +62,8 @@ func TestHTTPPage(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := startSite(t, program, c.config, c.prefix)
-			s.storesOddKeys(strings.Count(c.prefix+"/v1/keys/shop", "/"))
+			s.storesOddKeys()
+			s.keepsItsGuards()
 			s.repeatsNoWrite()
 		})
 	}
@@ -113,6 +117,7 @@ func startSite(t *testing.T, program, config, prefix string) *site {
 	front.EndWith(t)
 	nginx := front.Members[0]
 	config = strings.NewReplacer("server 127.0.0.1:8080;", servers, "127.0.0.1:8000", nginx.Addr).Replace(config)
+	config = strings.Replace(config, "listen ", authentication+"listen ", 1)
 	file := filepath.Join(dir, "config")
 	check(t, os.WriteFile(file, fmt.Appendf(nil, nginxFrame, dir, config), 0o600))
 	check(t, nginx.Start(exec.Command("nginx", "-e", "stderr", "-c", file)))
@@ -124,11 +129,14 @@ func startSite(t *testing.T, program, config, prefix string) *site {
 	return s
 }
 
-// send returns the status 0 if there is no answer.
-func (s *site) send(method, rest, body string) (status int, answer string) {
+// send returns the status 0 if there is no answer. edits change the request.
+func (s *site) send(method, rest, body string, edits ...func(*http.Request)) (status int, answer string) {
 	req, err := http.NewRequestWithContext(s.t.Context(), method, s.keys+rest, strings.NewReader(body))
 	if err != nil {
 		return 0, err.Error()
+	}
+	for _, edit := range edits {
+		edit(req)
 	}
 	res, err := http.DefaultClient.Do(req)
 	if err != nil {
@@ -142,11 +150,9 @@ func (s *site) send(method, rest, body string) (status int, answer string) {
 	return res.StatusCode, string(text)
 }
 
-// depth is the number of segments in the path of the key "shop".
-func (s *site) storesOddKeys(depth int) {
+func (s *site) storesOddKeys() {
 	t := s.t
-	toRoot := strings.Repeat("../", depth)
-	names := []string{"a b+c%", "https://example.com/", "ann/../bob", "./x", toRoot + "x", "?a=b&c#d", "%2F", "$1;\r\nü\xff", strings.Repeat("k", 3000)}
+	names := []string{"a b+c%", "https://example.com/", "ann/../bob", "./x", "../../x", "?a=b&c#d", "%2F", "$1;\r\nü\xff", strings.Repeat("k", 3000)}
 	for _, name := range names {
 		key := "shop/" + name
 		path := "/" + url.PathEscape(key)
@@ -166,13 +172,24 @@ func (s *site) storesOddKeys(depth int) {
 			t.Errorf("listing %.40q: %.100s", key, answer)
 		}
 	}
-	for _, key := range []string{"shop/\x00", "shop/" + toRoot + "../x"} {
+	for _, key := range []string{"shop/\x00", "shop/../../../../x", "../../.."} {
 		if status, _ := s.send(http.MethodPut, "/"+url.PathEscape(key), ""); status != http.StatusBadRequest {
 			t.Errorf("writing %q: %d", key, status)
 		}
 	}
 	if n, err := s.direct.Count(t.Context(), kv.All()); err != nil || n != int64(len(names)) {
 		t.Errorf("the store has %d keys, want %d: %v", n, len(names), err)
+	}
+}
+
+func (s *site) keepsItsGuards() {
+	for want, edit := range map[int]func(*http.Request){
+		http.StatusUnauthorized: func(r *http.Request) { r.Header.Set("User", "refused") },
+		http.StatusForbidden:    func(r *http.Request) { r.Host = "other.example" },
+	} {
+		if status, _ := s.send(http.MethodGet, "?prefix=shop/", "", edit); status != want {
+			s.t.Errorf("a list has got %d, want %d", status, want)
+		}
 	}
 }
 
