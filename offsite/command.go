@@ -15,7 +15,7 @@ import (
 const (
 	blank  = `\s\v\x85\pZ`
 	quoted = `([\w-]+=)?(?:"([^"]*)"|'([^']*)')(?:[` + blank + `]|$)`
-	object = `([^"'` + blank + `]*\{[` + blank + `]*".*?\})(?:[` + blank + `]|$)` // JSON without quotes around it
+	object = `([^"'` + blank + `]*\{[` + blank + `]*".*[}\]])(?:[` + blank + `]|$)` // JSON without quotes around it
 )
 
 var (

@@ -30,14 +30,15 @@ func TestCommandOfAProfile(t *testing.T) {
 		`keys "Ann's key"`:                     {"keys", "Ann's key"},
 
 		// These mean what strings.Fields makes of the parser's value.
-		`keys O'Neil D'Arcy {"a":"b"} "c`:  {"keys", "O'Neil", "D'Arcy", `{"a":"b"}`, `"c`},
-		`C:\bin\keys.exe DOMAIN\ann a\ b`:  {`C:\bin\keys.exe`, `DOMAIN\ann`, `a\`, "b"},
-		`echo { "a": { "b": "c" } } "d e"`: {"echo", "{", `"a":`, "{", `"b":`, `"c"`, "}", "}", "d e"},
-		`keys prod#1`:                      {"keys", "prod"},
-		`keys O'Neil ; Ann's 'old one'`:    {"keys", "O'Neil"},
-		"`keys prod#1`":                    {"keys", "prod#1"},
-		`"` + self + ` --role backup"`:     {self, "--role", "backup"},
-		`'` + self + ` x' # a comment`:     {self, "x"},
+		`keys O'Neil D'Arcy {"a":"b"} "c`:            {"keys", "O'Neil", "D'Arcy", `{"a":"b"}`, `"c`},
+		`C:\bin\keys.exe DOMAIN\ann a\ b`:            {`C:\bin\keys.exe`, `DOMAIN\ann`, `a\`, "b"},
+		`echo { "a": { "b": "c" } } "d e"`:           {"echo", "{", `"a":`, "{", `"b":`, `"c"`, "}", "}", "d e"},
+		`echo [{ "a": [ { "b": "c" } ], "d": "e" }]`: {"echo", "[{", `"a":`, "[", "{", `"b":`, `"c"`, "}", "],", `"d":`, `"e"`, "}]"},
+		`keys prod#1`:                   {"keys", "prod"},
+		`keys O'Neil ; Ann's 'old one'`: {"keys", "O'Neil"},
+		"`keys prod#1`":                 {"keys", "prod#1"},
+		`"` + self + ` --role backup"`:  {self, "--role", "backup"},
+		`'` + self + ` x' # a comment`:  {self, "x"},
 	} {
 		text := []byte("[default]\ncredential_process = " + line + "\n")
 		plain := parseProfile(text, "default", ini.LoadOptions{})["credential_process"]
