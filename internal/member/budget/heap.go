@@ -11,15 +11,17 @@ var ownLimit atomic.Int64
 
 // LimitHeap makes Go collect its garbage before the container is full, unless GOMEMLIMIT is set.
 // Otherwise the heap grows to twice the size of what is in use. The limit holds for the whole
-// process, so only a command may set it. cache is Config.CacheBytes, or 0 for the default.
-func LimitHeap(cache int64) {
+// process, so only a command may set it. cache is Config.CacheBytes, or 0 for the default. It returns
+// the limit, or 0 if it has set none.
+func LimitHeap(cache int64) int64 {
 	p := Here()
 	if p.Memory == 0 || os.Getenv("GOMEMLIMIT") != "" {
-		return
+		return 0
 	}
 	limit := p.softLimit(cache)
 	ownLimit.Store(limit)
 	debug.SetMemoryLimit(limit)
+	return limit
 }
 
 // softLimit leaves room for the cache, most of which lies outside the heap, and an eighth of the
