@@ -152,7 +152,7 @@ func (s *site) send(method, rest, body string, edits ...func(*http.Request)) (st
 
 func (s *site) storesOddKeys() {
 	t := s.t
-	names := []string{"a b+c%", "https://example.com/", "ann/../bob", "./x", "../../x", "?a=b&c#d", "%2F", "$1;\r\nü\xff", strings.Repeat("k", 3000)}
+	names := []string{"a b+c%", "https://example.com/", "a..b/..c", "./x", "?a=b&c#d", "%2F", "$1;\r\nü\xff", strings.Repeat("k", 3000)}
 	for _, name := range names {
 		key := "shop/" + name
 		path := "/" + url.PathEscape(key)
@@ -172,7 +172,7 @@ func (s *site) storesOddKeys() {
 			t.Errorf("listing %.40q: %.100s", key, answer)
 		}
 	}
-	for _, key := range []string{"shop/\x00", "shop/../../../../x", "../../.."} {
+	for _, key := range []string{"shop/\x00", "shop/ann/../bob", "../../auth", "shop/.."} {
 		if status, _ := s.send(http.MethodPut, "/"+url.PathEscape(key), ""); status != http.StatusBadRequest {
 			t.Errorf("writing %q: %d", key, status)
 		}
