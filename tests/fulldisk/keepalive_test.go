@@ -117,6 +117,7 @@ func TestKeepAlivesWaitForRoom(t *testing.T) {
 				}
 				lock, err := db.Grant(w.Context(), time.Hour)
 				w.must("Grant", err)
+				w.sleep(30 * time.Second) // the flushes of the load need more room than is left below
 				for i := range members {
 					if i != roomy {
 						w.leave(i, 3*mib+mib/2)
