@@ -36,6 +36,7 @@ type keepsData = hidden.Field[bool]
 // Log is raft's log and stable store. It is safe for concurrent use. Writes run one at a time, in
 // parallel with reads.
 type Log struct {
+	//lint:ignore U1000 hidden.Of reaches it
 	keepsData
 	frames chan []byte // holds a buffer for the next frame, if keepsData is set
 

@@ -26,7 +26,7 @@ func randomTxn(r *rand.Rand, depth int) *kv.Txn {
 				Value: []byte(text()),
 				Lease: kv.LeaseID(number()),
 				TTL:   time.Duration(number() * r.Int64N(2)),
-				Delta: number() - number(),
+				Delta: number() * (1 - 2*r.Int64N(2)),
 				Limit: int(number()),
 			}
 			if op.Kind == kv.OpTxn {
