@@ -83,7 +83,10 @@ func TestSlicesDoNotDependOnBatches(t *testing.T) {
 func TestSliceReadsEachFileInOneStretch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := faultfs.New(disk.NewMem())
-		l := coldStore(t, Options{FS: fs, MemTableBytes: 1 << 20}, 3000, func(int) int { return 2000 })
+		l := coldStore(t, Options{FS: fs, MemTableBytes: 1 << 20}, 3000, func(int) int {
+			synctest.Wait() // or else a late flush writes several memtables into one file
+			return 2000
+		})
 		var mu sync.Mutex
 		var read []string
 		fs.SetFault(func(o faultfs.Op) error {
