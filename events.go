@@ -120,6 +120,10 @@ func (e *events) quota(x QuotaEvent) {
 	}
 }
 
+func (db *DB) reportQuota(exceeded bool, stateBytes int64) {
+	db.events.quota(QuotaEvent{Exceeded: exceeded, StateBytes: stateBytes, QuotaBytes: db.cfg.QuotaBytes})
+}
+
 // observer passes on what the consensus node sees.
 type observer struct {
 	group   *membership.Group

@@ -57,8 +57,13 @@ func (db *DB) ServeHTTPS(l net.Listener) error {
 		l.Close()
 		return fmt.Errorf("replkv: ServeHTTPS: %w: it needs Secret; without one, mount ClientHandler on your own server", ErrInvalidConfig)
 	}
-	port := web.Port{Handler: db.webHandler(db.forCredentials), Limits: db.listener.(*netlimit.Listener),
-		TLS: db.gate.HTTPS(), Track: db.gate.Track, Log: db.log}
+	port := web.Port{
+		Handler: db.webHandler(db.forCredentials),
+		Limits:  db.listener.(*netlimit.Listener),
+		TLS:     db.gate.HTTPS(),
+		Track:   db.gate.Track,
+		Log:     db.log,
+	}
 	if err := port.Serve(l, db.cfg.sizes().Budget, db.Done()); err != nil {
 		return fmt.Errorf("replkv: ServeHTTPS: %w", err)
 	}

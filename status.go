@@ -140,17 +140,35 @@ func (db *DB) Status() Status {
 // status also returns the facts behind the verdict.
 func (db *DB) status() (Status, *health.Facts) {
 	st, now := db.state.State(), time.Now()
-	s := Status{ID: db.cfg.ID, Addr: db.group.Addr(), Cluster: db.dir.Identity.Cluster(), Role: "stopped", AppliedIndex: st.Index, Term: db.node.Raft().CurrentTerm(),
-		Revision: st.Revision, CompactedRevision: st.Compacted, SweptRevision: db.state.Swept(), Err: db.Err(), MembershipIndex: st.ConfigIndex,
-		CommitIndex: db.node.Raft().CommitIndex(), LastLogIndex: db.node.Raft().LastIndex(), LastContact: db.node.Raft().LastContact(),
-		LastElection: Election(db.node.LastElection()), MayVote: db.group.MayVote() == nil, Disk: db.disk(), Leases: db.state.LeaseCount(), Watchers: db.watches.Watchers()}
+	s := Status{
+		ID:                db.cfg.ID,
+		Addr:              db.group.Addr(),
+		Cluster:           db.dir.Identity.Cluster(),
+		Role:              "stopped",
+		AppliedIndex:      st.Index,
+		Term:              db.node.Raft().CurrentTerm(),
+		Revision:          st.Revision,
+		CompactedRevision: st.Compacted,
+		SweptRevision:     db.state.Swept(),
+		Err:               db.Err(),
+		MembershipIndex:   st.ConfigIndex,
+		CommitIndex:       db.node.Raft().CommitIndex(),
+		LastLogIndex:      db.node.Raft().LastIndex(),
+		LastContact:       db.node.Raft().LastContact(),
+		LastElection:      Election(db.node.LastElection()),
+		MayVote:           db.group.MayVote() == nil,
+		Disk:              db.disk(),
+		Leases:            db.state.LeaseCount(),
+		Watchers:          db.watches.Watchers(),
+		MaxWatches:        db.cfg.MaxWatches,
+		QuotaBytes:        db.cfg.QuotaBytes,
+	}
 	// raft's commit index starts at 0, and does not include an installed snapshot.
 	s.CommitIndex = max(s.CommitIndex, s.AppliedIndex)
 	if s.Cluster != [16]byte{} {
 		s.Lineage = db.group.Lineage()
 	}
 	leads := false
-	s.QuotaBytes, s.MaxWatches = db.cfg.QuotaBytes, db.cfg.MaxWatches
 	own := db.group.Peer(db.cfg.ID).Release
 	s.Version, s.Format, s.NewestFormat = own.Version, st.Format(), own.Format
 	if s.Err == nil {
@@ -174,8 +192,14 @@ func (db *DB) status() (Status, *health.Facts) {
 	members := db.node.Configuration().Servers
 	for _, m := range members {
 		n := db.group.Peer(string(m.ID))
-		row := MemberStatus{Member: Member{ID: string(m.ID), Addr: string(m.Address), Nonvoter: m.Suffrage != raft.Voter},
-			LastError: n.Err, LastContact: n.Contact, Version: n.Release.Version, NewestFormat: n.Release.Format, Zone: n.Condition.Zone}
+		row := MemberStatus{
+			Member:       Member{ID: string(m.ID), Addr: string(m.Address), Nonvoter: m.Suffrage != raft.Voter},
+			LastError:    n.Err,
+			LastContact:  n.Contact,
+			Version:      n.Release.Version,
+			NewestFormat: n.Release.Format,
+			Zone:         n.Condition.Zone,
+		}
 		if known, ok := db.state.Member(row.ID); ok {
 			row.Spare = known.Spare && row.Nonvoter
 		}
@@ -187,7 +211,9 @@ func (db *DB) status() (Status, *health.Facts) {
 		}
 		s.Members = append(s.Members, row)
 	}
-	s.Scrub, s.Comparison, s.Repair = db.scrubStatus(), ComparisonStatus(db.keeper.ComparisonStatus()), RepairStatus(db.keeper.RepairStatus())
+	s.Scrub = db.scrubStatus()
+	s.Comparison = ComparisonStatus(db.keeper.ComparisonStatus())
+	s.Repair = RepairStatus(db.keeper.RepairStatus())
 	if db.uploader != nil {
 		s.Archive = db.uploader.Status()
 	}
@@ -273,14 +299,25 @@ type Histogram struct {
 func (db *DB) Metrics() Metrics {
 	c, n, w := &db.counts, &db.node.Counts, &db.writer.Counts
 	return Metrics{
-		Writes: w.Done.Load(), WriteErrors: w.Failed.Load(), Reads: c.reads.Load(), Overloaded: c.overloaded.Load() + w.Overloaded.Load() + db.session.Overloaded() + n.Overloaded.Load(),
-		Batches: db.session.Batches(), Entries: n.Entries.Load(), EntryBytes: n.EntryBytes.Load(), ReadRounds: n.ReadRounds.Load(),
-		TxnConflicts: c.txnConflicts.Load(),
-		Applied:      c.applied.Load(), AppliedBytes: c.appliedBytes.Load(),
-		WatchDemotions: db.watches.Demotions(),
-		LeaderChanges:  c.leaderChanges.Load(), SnapshotsTaken: c.snapshotsTaken.Load(), SnapshotsSent: c.snapshotsSent.Load(),
+		Writes:             w.Done.Load(),
+		WriteErrors:        w.Failed.Load(),
+		Reads:              c.reads.Load(),
+		Overloaded:         c.overloaded.Load() + w.Overloaded.Load() + db.session.Overloaded() + n.Overloaded.Load(),
+		Batches:            db.session.Batches(),
+		Entries:            n.Entries.Load(),
+		EntryBytes:         n.EntryBytes.Load(),
+		ReadRounds:         n.ReadRounds.Load(),
+		TxnConflicts:       c.txnConflicts.Load(),
+		Applied:            c.applied.Load(),
+		AppliedBytes:       c.appliedBytes.Load(),
+		WatchDemotions:     db.watches.Demotions(),
+		LeaderChanges:      c.leaderChanges.Load(),
+		SnapshotsTaken:     c.snapshotsTaken.Load(),
+		SnapshotsSent:      c.snapshotsSent.Load(),
 		SnapshotsInstalled: c.snapshotsInstalled.Load(),
-		WriteLatency:       Histogram(w.Latency.Read()), SyncLatency: Histogram(c.syncLatency.Read()), ApplyLatency: Histogram(c.applyLatency.Read()),
+		WriteLatency:       Histogram(w.Latency.Read()),
+		SyncLatency:        Histogram(c.syncLatency.Read()),
+		ApplyLatency:       Histogram(c.applyLatency.Read()),
 	}
 }
 
@@ -290,4 +327,9 @@ type counts struct {
 	applied, appliedBytes, leaderChanges              atomic.Uint64
 	snapshotsTaken, snapshotsSent, snapshotsInstalled atomic.Uint64
 	syncLatency, applyLatency                         flight.Latencies
+}
+
+// callCount rises with the reads and writes that this member takes part in.
+func (db *DB) callCount() uint64 {
+	return db.counts.applied.Load() + db.counts.reads.Load() + db.node.Counts.ReadIndexes.Load()
 }

@@ -67,7 +67,7 @@ var ofRepairs = []mutant{
 	},
 	{
 		name: "a member that waits for its repair stops appending",
-		file: "open.go",
+		file: "callbacks.go",
 		old:  "max(db.state.State().Index, db.fsm.skipped())",
 		new:  "db.state.State().Index",
 		by:   trial{pkg: "tests/cluster", run: "^TestRefusingMemberKeepsQuorum$", why: `Set`},

@@ -1,0 +1,198 @@
+package replkv
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/condition"
+	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/internal/upkeep/health"
+	"github.com/replkv/replkv/store"
+	"github.com/replkv/replkv/transport"
+	"github.com/replkv/replkv/transport/peerpb"
+)
+
+// facts gathers what the verdict depends on. s is complete except for the verdict.
+func (db *DB) facts(s *Status, members []health.Peer) *health.Facts {
+	f := &health.Facts{
+		Now:             time.Now(),
+		ElectionTimeout: db.cfg.ElectionTimeout,
+		Allowance:       db.busy.Allowance(),
+		ID:              s.ID,
+		Addr:            s.Addr,
+		Stopped:         s.Err,
+		Members:         members,
+	}
+	db.addLeaderFacts(f, s)
+	db.addDataFacts(f, s)
+	db.addLeaseFacts(f, s)
+	db.addArchiveFacts(f, s)
+	db.addMembershipFacts(f)
+	db.addNetworkFacts(f)
+	for _, failure := range s.Failing {
+		f.Failing = append(f.Failing, health.Failure{What: failure.What, Err: failure.Err})
+	}
+	return f
+}
+
+// addLeaderFacts adds how well this member follows the leader, and what the leader reports.
+func (db *DB) addLeaderFacts(f *health.Facts, s *Status) {
+	f.Leaderless = min(time.Since(s.LastContact), time.Since(db.began))
+	f.MayVote = s.MayVote
+	f.Committed = db.state.State().CommandTerm >= s.Term
+	f.Unapplied = s.CommitIndex - s.AppliedIndex
+	f.ReadWait = db.node.ReadWait()
+	if e := s.LastElection; e.Planned && e.LeaderID == "" {
+		f.Transfer = e.At
+	}
+	report := db.node.LeaderReport()
+	if s.Role == "leader" {
+		report = consensus.LeaderReport{Condition: db.condition()}
+	}
+	code := (*hidden.Of(&report.Condition)).GetProblemCode()
+	problem := health.Problem{Kind: health.ProblemKind(code.GetKind()), Member: code.GetMember(), Text: report.Problem}
+	f.Leader = health.Leader{
+		ID:      s.LeaderID,
+		Err:     report.Err,
+		Grade:   condition.Grade(report.Grade),
+		Delay:   report.Delay,
+		Problem: problem.WithKind(),
+		Down:    report.Down,
+	}
+}
+
+// addDataFacts adds whether the state is whole, and has room to grow.
+func (db *DB) addDataFacts(f *health.Facts, s *Status) {
+	f.Damage = s.Scrub.Damage
+	f.Difference = s.Comparison.Difference
+	f.Others = s.Comparison.Others
+	f.RepairErr = s.Repair.Err
+	f.Kept = s.Repair.Kept
+	f.Receiving = hidden.Of(db.state).Transfers.Report()
+	f.Grade, f.GradeCause = db.dir.Grade()
+
+	f.QuotaExceeded = s.QuotaExceeded
+	f.Disk = s.Disk
+	f.Lacks = db.quota.Lacks()
+	f.Shortage = health.Shortage(db.dir.Shortage())
+}
+
+func (db *DB) addLeaseFacts(f *health.Facts, s *Status) {
+	f.Leases = s.Leases
+	f.MaxLeases = store.MaxLeases
+	f.GrantsHaveRoom = s.Format >= command.Format4
+	if s.Format >= command.Format5 {
+		f.OnlyGrantsCount = true
+		f.Leases = int(hidden.Of(db.state).FromGrant.Load())
+		f.MaxLeases += store.MaxLeases / 16 // the room that Grant has from format 4 on
+	}
+	if !db.expired.Load() {
+		f.Clearing = db.clearing()
+	}
+}
+
+func (db *DB) addArchiveFacts(f *health.Facts, s *Status) {
+	f.Archive = health.Archive{
+		Lag:      s.Archive.Lag,
+		MaxLoss:  db.cfg.Archive.MaxLoss,
+		Err:      s.Archive.Err,
+		Restores: db.cfg.revives(),
+	}
+	if db.uploader != nil {
+		r := db.uploader.Report()
+		f.Archive.Alarm = r.Alarm.Err
+		f.Archive.Advice = r.Alarm.Advice
+		f.Archive.Exposed = r.Exposed
+		f.Archive.Withholds = r.Withholds
+		f.Archive.Superseded = r.Superseded
+	}
+}
+
+// addMembershipFacts adds how far this member has come in joining or leaving its cluster.
+func (db *DB) addMembershipFacts(f *health.Facts) {
+	place := db.group.Report()
+	if len(f.Members) == 0 {
+		f.NotJoined = db.calls.NoLeader()
+		f.Refused = place.Refused
+	}
+	f.JoinsByItself = db.cfg.Secret != "" || db.cfg.waits() || db.cfg.Voters > 0
+	f.Pending = place.Pending
+	f.Unlocated = place.Unlocated
+	f.Held = place.Held
+	f.Stopping = place.Stopping
+	f.VotersIdle = place.VotersIdle
+	f.Managed = db.group.Wanted() > 0
+	f.Foreign = place.Foreign
+	f.Rivals = place.Rivals
+}
+
+// addNetworkFacts adds what may keep others from reaching this member.
+func (db *DB) addNetworkFacts(f *health.Facts) {
+	f.Certificate.Expires, f.Certificate.Warning = db.certificate.Expiry()
+	if db.late != nil {
+		f.Unbound = db.late.Err()
+	}
+	if db.listener != nil {
+		f.Listens = db.listener.Addr().String()
+	}
+}
+
+// peerFacts returns what this member knows about some members.
+func (db *DB) peerFacts(members []raft.Server) []health.Peer {
+	out := make([]health.Peer, len(members))
+	for i, m := range members {
+		p := db.group.Peer(string(m.ID))
+		row, _ := db.state.Member(string(m.ID))
+		out[i] = health.Peer{
+			ID:      string(m.ID),
+			Addr:    string(m.Address),
+			Voter:   m.Suffrage == raft.Voter,
+			Spare:   m.Suffrage != raft.Voter && row.Spare,
+			Peer:    p,
+			Refusal: transport.RefusedAs(p.Err),
+		}
+	}
+	return out
+}
+
+// condition returns this member's answer to a probe.
+func (db *DB) condition() transport.Condition {
+	c := db.node.Condition()
+	if _, _, self := db.node.Leader(); !self {
+		// Only a member that takes this one for the leader reads this. A nonvoter may do so for
+		// three election timeouts.
+		c.Problem = fmt.Sprintf("member %s has given up the leadership", db.cfg.ID)
+		*hidden.Of(&c) = &peerpb.ConfirmResponse{ProblemCode: &peerpb.ProblemCode{Kind: uint32(health.ProblemOther)}}
+		return c
+	}
+	l := health.Leading{
+		Now:             time.Now(),
+		ElectionTimeout: db.busy.Allow(db.cfg.ElectionTimeout),
+		ID:              db.cfg.ID,
+		Members:         db.peerFacts(db.node.Configuration().Servers),
+		LastIndex:       db.node.Raft().LastIndex(),
+		Damaged:         db.scrubStatus().Damage != nil,
+		Sending:         c.Sending > 0,
+		SlowCommits:     db.node.SlowCommits(),
+		Wanted:          db.group.Wanted(),
+		CrowdedZone:     db.group.CrowdedZone(),
+		ExpiryDelay:     db.leases.Delay(),
+		BytesFrom:       db.dir.Log.BytesFrom,
+	}
+	l.NoMajority = db.group.CheckMajority() != nil
+	grade, _ := db.dir.Grade()
+	problem, down := l.Report()
+	c.Problem = problem.Text
+	c.Down = down
+	c.Grade = uint8(grade)
+	further := &peerpb.ConfirmResponse{ClearingMs: command.Millis(db.leases.Clearing()), WriteTimesMs: db.node.WriteTimes()}
+	if problem.Text != "" {
+		further.ProblemCode = &peerpb.ProblemCode{Kind: uint32(problem.Kind), Member: problem.Member}
+	}
+	*hidden.Of(&c) = further
+	return c
+}

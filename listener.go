@@ -1,0 +1,72 @@
+package replkv
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+
+	"github.com/replkv/replkv/internal/base/audit"
+	"github.com/replkv/replkv/internal/base/dial"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/serve/gate"
+	"github.com/replkv/replkv/internal/serve/service"
+	"github.com/replkv/replkv/transport"
+)
+
+// listen opens the store's own listener, if it has one. If patient is set, the machine may get the address later.
+func (db *DB) listen(patient bool) (err error) {
+	db.listener = db.cfg.Listener
+	if db.cfg.Listen != "" {
+		db.listener, err = net.Listen("tcp", db.cfg.Listen)
+		switch {
+		case patient && dial.MayComeLate(err):
+			db.log.Warn("cannot listen yet; trying again", "error", err)
+			db.listener, err = dial.ListenLate(db.cfg.Listen, err), nil
+		case dial.LacksAddress(err):
+			err = fmt.Errorf("%w: this machine does not have that address; check that it is member %s, or set the address to listen on", err, db.cfg.ID)
+		}
+	}
+	db.late, _ = db.listener.(*dial.Late)
+	if db.listener != nil && err == nil {
+		db.listener = LimitListener(db.listener, 0)
+	}
+	return err
+}
+
+// newServer returns the server for the store's own listener. With a secret, it also serves clients and operators.
+func (db *DB) newServer() (*grpc.Server, error) {
+	opts := []grpc.ServerOption{grpc.ForceServerCodecV2(transport.Codec{})}
+	switch {
+	case db.gate != nil:
+		opts = append(opts, grpc.Creds(audit.Handshakes(db.gate.Credentials(), db.audit.Handshake)))
+	case db.cfg.PeerTLS != nil:
+		opts = append(opts, grpc.Creds(audit.Handshakes(credentials.NewTLS(db.cfg.peerTLS().Listener()), db.audit.Handshake)))
+	}
+	s := grpc.NewServer(append(opts, ServerOptions()...)...)
+	if err := db.trans.Register(s); err != nil || db.gate == nil {
+		return s, err
+	}
+	return s, errors.Join(db.RegisterClient(s, db.forCredentials), db.RegisterAdmin(s, db.forCredentials))
+}
+
+// forCredentials is the ServiceOption of a store that has a secret.
+func (db *DB) forCredentials(o *service.Options) {
+	o.Authorize = db.authorizeCredential
+	o.Trusts = gate.Trusts
+}
+
+// authorizeCredential lets a credential write only from format 4 on. Below it, the leases of other callers' keys can be predicted, and revoked in advance.
+func (db *DB) authorizeCredential(ctx context.Context, a Access) error {
+	if err := db.gate.Authorize(ctx, a); err != nil || a.Kind != AccessWrite || gate.Trusts(ctx) {
+		return err
+	}
+	err := db.writer.NeedFormat(ctx, command.Format4)
+	if err != nil && !errors.Is(err, ErrUpgradeNeeded) {
+		return service.Undecided{Cause: err}
+	}
+	return err
+}

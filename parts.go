@@ -1,0 +1,548 @@
+package replkv
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/audit"
+	"github.com/replkv/replkv/internal/base/busy"
+	"github.com/replkv/replkv/internal/base/failing"
+	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/base/peerlist"
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/bridge"
+	"github.com/replkv/replkv/internal/codec/leasetable"
+	"github.com/replkv/replkv/internal/member/budget"
+	"github.com/replkv/replkv/internal/member/call"
+	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/member/feed"
+	"github.com/replkv/replkv/internal/member/lease"
+	"github.com/replkv/replkv/internal/member/membership"
+	"github.com/replkv/replkv/internal/member/quota"
+	"github.com/replkv/replkv/internal/member/read"
+	"github.com/replkv/replkv/internal/member/session"
+	"github.com/replkv/replkv/internal/member/timeouts"
+	"github.com/replkv/replkv/internal/member/watch"
+	"github.com/replkv/replkv/internal/member/write"
+	"github.com/replkv/replkv/internal/serve/gate"
+	"github.com/replkv/replkv/internal/upkeep/certificate"
+	"github.com/replkv/replkv/internal/upkeep/compactor"
+	"github.com/replkv/replkv/internal/upkeep/integrity"
+	"github.com/replkv/replkv/internal/upkeep/timeline"
+	"github.com/replkv/replkv/store"
+	"github.com/replkv/replkv/store/raftlog"
+	"github.com/replkv/replkv/transport"
+)
+
+// This file creates the parts of a member, in the order of their dependencies. A part receives
+// only parts that exist already. If it must call a later one, it gets a method named after that
+// part, from a variable named back (see callbacks.go). Any part may get db.fatal, which stops the
+// store, and db.background, which starts a goroutine.
+
+// newDB returns a DB with the helpers that all parts share.
+func newDB(cfg Config, guard *gate.Gate) *DB {
+	db := &DB{
+		cfg:     cfg,
+		log:     cfg.Logger,
+		began:   time.Now(),
+		failing: failing.NewBoard(cfg.Logger),
+		audit:   audit.New(cfg.Logger),
+		gate:    guard,
+		gone:    make(chan struct{}),
+		backups: make(chan struct{}, maxBackups),
+	}
+	db.busy = busy.NewMeter(
+		timeouts.MostAllowance.Of(cfg.ElectionTimeout),
+		timeouts.LatencyMemory.Of(cfg.ElectionTimeout),
+		cfg.edges().Latency,
+	)
+	db.door = bridge.NewDoor(bridged{db})
+	db.ctx, db.cancel = context.WithCancelCause(context.Background())
+	db.serving, db.stopServing = context.WithCancelCause(db.ctx)
+	return db
+}
+
+// dataDir describes the member's directory. Calls that need no running member, such as Restore, use it too.
+func (c *Config) dataDir() datadir.Config {
+	first := c.InitialCluster
+	if c.Addr == "" {
+		first = []Member{{ID: c.ID, Addr: datadir.LocalAddr}}
+	}
+	return datadir.Config{
+		FS:          c.edges().FS,
+		Dir:         c.Dir,
+		LockTimeout: c.LockTimeout,
+		Logger:      c.Logger,
+		Failpoint:   c.edges().Failpoint,
+
+		// These decide which cluster an empty directory belongs to.
+		ID:       c.ID,
+		Addr:     c.Addr,
+		Token:    c.ClusterToken,
+		First:    first,
+		Join:     c.Join,
+		Listed:   c.Peers != "",
+		Wait:     c.waits(),
+		Managed:  c.Voters > 0,
+		Founding: !c.edges().Format1,
+
+		Archived: c.Archive.Bucket != nil,
+		Quota:    c.QuotaBytes,
+		State: store.Options{
+			CacheBytes:    c.CacheBytes,
+			MemTableBytes: c.sizes().MemTable,
+			SmallPieces:   c.edges().SmallPieces,
+		},
+
+		DefaultLog: c.defaultLog,
+		LogStore:   c.openLogStore,
+		Guard: raftlog.GuardOptions{
+			TrailingBytes: c.TrailingLogBytes,
+			Deadline:      c.WriteDeadline,
+		},
+	}
+}
+
+// openLogStore gives the result of Config.LogStore the type that package datadir knows.
+func (c *Config) openLogStore(dir string) (raftlog.Store, error) { return c.LogStore(dir) }
+
+// openDir opens the member's identity, its state and raft's log.
+func (db *DB) openDir() (*datadir.Dir, error) {
+	back := dirCallbacks{db}
+	c := db.cfg.dataDir()
+	c.Repairs = true
+	c.OnMoved = db.fatal
+	c.Guard.OnFatal = db.fatal
+	c.State.OnFatal = db.fatal
+	c.State.OnBackground = db.failing.Report
+	c.State.OnMembers = back.groupChanged
+	c.State.OnLease = back.uploaderLeaseChanged
+	c.State.OnTxn = back.turnsApplied
+	return datadir.Open(c)
+}
+
+// newTransport creates what carries messages between members. It passes no request on before raft has started.
+func (db *DB) newTransport() (*transport.Transport, error) {
+	back := transportCallbacks{db}
+	id := db.dir.Identity.Recorded()
+	cfg := transport.Config{
+		ID:          db.cfg.ID,
+		Addr:        cmp.Or(db.cfg.Addr, datadir.LocalAddr),
+		Cluster:     db.dir.Identity.Cluster(),
+		Incarnation: id.Incarnation,
+		Since:       id.Since,
+		Starts:      membership.Starts(id.Starts),
+		Release:     db.cfg.release(),
+
+		Dial:        db.cfg.Dial,
+		DialOptions: db.cfg.PeerDialOptions,
+		TLS:         db.cfg.PeerTLS,
+		CAs:         db.cfg.PeerCAs,
+		PeerID:      db.cfg.PeerID,
+		Insecure:    db.cfg.InsecurePeers || db.cfg.Addr == "",
+		Timeouts: transport.Timeouts{
+			Heartbeat: db.cfg.ElectionTimeout,
+			Confirm:   db.cfg.ElectionTimeout,
+			// Calls have their own deadlines. This one ends requests whose caller no longer waits.
+			Request: max(db.cfg.RequestTimeout, time.Minute),
+		},
+		Pace:   db.state.Pace,
+		Logger: db.log,
+
+		Handler:        &db.peers, // createParts fills it; it calls the group and the leases
+		Refused:        back.auditRefused,
+		Resolve:        back.groupResolve,
+		CheckPeer:      back.groupCheckPeer,
+		CheckVote:      back.groupCheckVote,
+		Term:           back.nodeTerm,
+		Voter:          back.nodeVoter,
+		CastVote:       back.nodeCastVote,
+		CheckLeader:    back.nodeCheckLeader,
+		CheckCandidate: back.nodeCheckCandidate,
+		OverQuota:      back.quotaExceeded,
+		HearQuota:      back.quotaHear,
+		DiskFull:       back.quotaDiskFull,
+		HearDiskFull:   back.quotaHearDiskFull,
+		Compare:        back.keeperCompare, // the group adds to the answer
+		SendState:      back.keeperSendState,
+		Unapplied:      back.fsmBacklog,
+		Condition:      db.condition, // asks the node, the group, the leases and the keeper
+	}
+	own := hidden.Of(&cfg)
+	own.Busy = db.busy
+	own.Disks = back.quotaMargins
+	own.PartBytes = db.cfg.sizes().Append()
+	return transport.New(cfg)
+}
+
+// createParts creates the parts that need nothing but the directory and the transport. It starts none of them.
+func (db *DB) createParts(start archiveStart) {
+	db.events = newEvents(&db.cfg.Events, db.failing)
+	db.node = db.newNode()
+	db.turns.Leads = db.node.Leading
+	db.turns.WriteTime = db.node.WriteTime
+	db.turns.Busy = db.busy
+	db.group = db.newGroup()
+	db.readers = wait.NewPool(db.ctx)
+	db.certificate = certificate.NewWatch(db.cfg.ID, db.cfg.peerTLS(), db.log, db.failing)
+	db.calls = db.newCalls()
+	db.reads = db.newReads()
+	db.quota = db.newQuota()
+	db.leases = db.newLeases()
+	db.peers = membership.NewHandler(db.group, db.leases, write.MostBatchBytes)
+	db.session = db.newSession()
+	db.writer = db.newWriter()
+	db.watches = db.newWatches()
+	db.generation.Store(&generation{ended: make(chan struct{})})
+	db.uploader = db.newUploader(start.records)
+	demand := &feed.Demand{ // transfers and comparisons slow down while callers are busy
+		Calls:   db.callCount,
+		Waiting: db.node.Committing,
+	}
+	db.fsm = db.newFSM(demand)
+	db.keeper = db.newKeeper(demand)
+	db.fsm.published() // tells the parts of the stored state
+}
+
+// newNode creates what runs raft. Its Start receives three later parts: the FSM to apply entries,
+// the group to decide whether this member may vote, and the observer.
+func (db *DB) newNode() *consensus.Node {
+	back := partCallbacks{db}
+	var leases *leasetable.Table
+	if db.cfg.WallClockTTL {
+		leases = &hidden.Of(db.state).Table
+	}
+	return consensus.New(consensus.Config{
+		ID:                db.cfg.ID,
+		Alone:             db.cfg.Addr == "",
+		ElectionTimeout:   db.cfg.ElectionTimeout,
+		HeartbeatInterval: db.cfg.HeartbeatInterval,
+		RequestTimeout:    db.cfg.RequestTimeout,
+		QueueBytes:        db.cfg.MaxInFlightBytes,
+		TrailingLogBytes:  db.cfg.TrailingLogBytes,
+		TrailingLogs:      db.cfg.edges().TrailingLogs,
+		Now:               db.cfg.edges().Now,
+
+		Dir:             db.dir,
+		Log:             db.dir.Log,
+		State:           db.state,
+		WallClockLeases: leases,
+		Peers:           db.trans,
+		Vacancy:         *hidden.Of(db.trans),
+
+		Will:       back.groupWill,
+		Stopping:   back.groupStopping,
+		CheckWrite: back.groupCheckMajority,
+		Revived:    back.uploaderRevived,
+
+		Busy:   db.busy,
+		Logger: db.log,
+		Ctx:    db.ctx,
+		Go:     db.background,
+		Fatal:  db.fatal,
+	})
+}
+
+// newGroup creates what tracks and changes the cluster's members.
+func (db *DB) newGroup() *membership.Group {
+	back := partCallbacks{db}
+	return membership.New(membership.Config{
+		ID:              db.cfg.ID,
+		Addr:            db.cfg.Addr,
+		Release:         db.cfg.release(),
+		ElectionTimeout: db.cfg.ElectionTimeout,
+		RequestTimeout:  db.cfg.RequestTimeout,
+
+		// These decide how this member finds its cluster.
+		First:    db.cfg.InitialCluster,
+		Join:     db.cfg.Join,
+		Wait:     db.cfg.waits(),
+		Names:    db.names(),
+		FindAddr: peerlist.IsUnknown(db.cfg.Addr),
+		Revival:  db.newRevival(),
+
+		// These decide how the cluster changes.
+		AdmitAll:     db.cfg.InsecurePeers || db.cfg.Secret != "",
+		OwnDial:      db.cfg.Dial != nil,
+		AutoUpgrade:  db.cfg.AutoUpgrade,
+		ReplaceAfter: db.cfg.ReplaceAfter,
+		Voters:       db.cfg.Voters,
+		AvoidLeading: db.cfg.AvoidLeading,
+		Zone:         db.cfg.Zone,
+
+		Dir:   db.dir,
+		Peers: db.trans,
+		Node:  db.node,
+
+		Reopen: back.sessionReopen,
+		Tried:  back.keeperTried,
+
+		Audit:   db.audit,
+		Busy:    db.busy,
+		Logger:  db.log,
+		Failing: db.failing,
+		Ctx:     db.ctx,
+		Go:      db.background,
+		Fatal:   db.fatal,
+	})
+}
+
+// names returns nil unless the member finds the other replicas by the names in Join.
+func (db *DB) names() membership.Names {
+	switch c := &db.cfg; {
+	case c.Voters == 0 || len(c.Join) == 0:
+		return nil
+	case c.edges().Names != nil:
+		return c.edges().Names
+	case c.Dial != nil:
+		return membership.PlainNames{}
+	}
+	return membership.SystemNames(db.ctx, db.cfg.Addr)
+}
+
+// newRevival implements archive.Config.RestoreEmpty for several initial members. It returns nil
+// without that.
+func (db *DB) newRevival() *membership.Revival {
+	if !db.cfg.revives() {
+		return nil
+	}
+	back := partCallbacks{db}
+	r := &timeline.AutoRestorer{
+		Archive:     db.cfg.Archive,
+		DirectoryID: db.dir.Identity.Recorded().Incarnation,
+		Prepare:     db.dir.Prepare,
+		Discard:     db.dir.Discard,
+		Meter:       hidden.Of(db.state).Transfers,
+		Logger:      db.log,
+	}
+	return &membership.Revival{
+		Used:             r.HasData,
+		Restore:          r.Restore,
+		Install:          back.fsmInstall,
+		CheckNotReplaced: back.uploaderCheckNotReplaced,
+	}
+}
+
+// newCalls creates what gives calls their deadlines and errors.
+func (db *DB) newCalls() *call.Calls {
+	alone := db.cfg.Addr == ""
+	return call.New(db.serving, db.cfg.RequestTimeout, alone, leaders{
+		Node:        db.node,
+		group:       db.group,
+		trans:       db.trans,
+		certificate: db.certificate,
+		alone:       alone,
+	})
+}
+
+// newReads creates what serves Get and Scan.
+func (db *DB) newReads() *read.Reader {
+	return read.New(read.Config{
+		ElectionTimeout: db.cfg.ElectionTimeout,
+		Calls:           db.calls,
+		Dir:             db.dir,
+		Node:            db.node,
+		Group:           db.group,
+		Workers:         db.readers,
+		Serving:         db.serving,
+		Stopped:         db.stopped,
+		Failed:          db.diskFailed,
+		Replaced:        db.stateReplaced,
+	})
+}
+
+// newQuota creates what refuses writes above the quota, or on a nearly full disk.
+func (db *DB) newQuota() *quota.Quota {
+	return quota.New(quota.Config{
+		Bytes:         db.cfg.QuotaBytes,
+		Archived:      db.cfg.Archive.Bucket != nil,
+		MissedEntries: db.cfg.missedEntries,
+
+		Dir:      db.dir,
+		Node:     db.node,
+		Peer:     db.group.Peer,
+		Limit:    db.calls.Limit,
+		Readers:  db.readers,
+		OnChange: db.reportQuota,
+
+		Busy:    db.busy,
+		Logger:  db.log,
+		Failing: db.failing,
+		Ctx:     db.ctx,
+	})
+}
+
+// newLeases creates what renews and ends leases.
+func (db *DB) newLeases() *lease.Leases {
+	back := partCallbacks{db}
+	return lease.NewLeases(lease.Config{
+		WallClock:  db.cfg.WallClockTTL,
+		Node:       db.node,
+		State:      db.state,
+		Peers:      db.trans,
+		Room:       db.quota,
+		Readers:    db.readers,
+		ReadFailed: db.diskFailed,
+		Archive:    back.uploaderLeaseChanged,
+		Failing:    db.failing,
+		Ctx:        db.ctx,
+	})
+}
+
+// newSession creates what combines this member's writes into batches, and commits each batch once.
+func (db *DB) newSession() *session.Writer {
+	return session.New(session.Config{
+		MaxQueued:   db.cfg.MaxInFlightBytes,
+		FullBatch:   consensus.MaxEntryBytes,
+		MaxBatch:    db.cfg.writeLimits().BatchBytes(),
+		Open:        db.group.OpenSession,
+		Commit:      db.node.Commit,
+		Ended:       db.node.Ended,
+		NetworkTime: db.node.NetworkTime,
+		Busy:        db.busy,
+	})
+}
+
+// newWriter creates what checks the writes of callers and clients, and may refuse or delay them.
+func (db *DB) newWriter() *write.Writer {
+	return write.New(write.Config{
+		Limits:      db.cfg.writeLimits(),
+		RemoteBytes: db.cfg.MaxInFlightBytes,
+		Calls:       db.calls,
+		Dir:         db.dir,
+		Node:        db.node,
+		Session:     db.session,
+		Group:       db.group,
+		Quota:       db.quota,
+		Pacer:       &db.leases.Pacer,
+		Await:       db.awaitWritable,
+		Logger:      db.log,
+	})
+}
+
+// newWatches creates what serves Watch.
+func (db *DB) newWatches() *watch.Hub {
+	return watch.NewHub(history{db.dir, db.diskFailed}, watch.Limits{
+		Watchers:     db.cfg.MaxWatches,
+		QueueBytes:   db.cfg.sizes().WatchQueues,
+		BacklogBytes: db.cfg.sizes().WatchBacklog,
+	})
+}
+
+// newUploader creates what writes the archive. It returns nil if the member has none.
+func (db *DB) newUploader(records timeline.RecordCache) *timeline.Uploader {
+	if db.cfg.Archive.Bucket == nil {
+		return nil
+	}
+	back := partCallbacks{db}
+	node := archivingNode{leaders{Node: db.node, group: db.group}, db}
+	return timeline.New(timeline.Config{
+		ID:                db.cfg.ID,
+		Archive:           db.cfg.Archive,
+		Records:           records,
+		LivenessMarkers:   db.cfg.Archive.RestoreEmpty && db.cfg.Voters > 0,
+		FollowerPollBytes: db.cfg.SnapshotLogBytes / 4,
+		SmallLimits:       db.cfg.edges().SmallPieces,
+
+		Dir:          db.dir,
+		State:        db.state,
+		Log:          db.dir.Log,
+		Node:         node,
+		SoleVoter:    node.soleVoter,
+		Cluster:      db.group.Cluster,
+		Initializing: db.group.Unfinished,
+		DirectoryIDs: db.group.Directories,
+		FreeSpace:    db.quota.Room,
+		Backup:       db.withBackup,
+		Generation:   db.stateGeneration,
+
+		Truncate: back.fsmAskForSnapshot,
+
+		Logger:  db.log,
+		Failing: db.failing,
+	})
+}
+
+// newFSM creates what applies raft's entries to the state, and sends and installs snapshots.
+func (db *DB) newFSM(demand *feed.Demand) *fsm {
+	var logBytes int64
+	if first, err := db.dir.Log.FirstIndex(); err == nil {
+		logBytes = db.dir.Log.BytesFrom(first)
+	}
+	return &fsm{
+		ctx:    db.ctx,
+		cfg:    &db.cfg,
+		dir:    db.dir,
+		node:   db.node,
+		events: db.events,
+		counts: &db.counts,
+
+		// The FSM tells these parts of changes.
+		group:    db.group,
+		leases:   db.leases,
+		watches:  db.watches,
+		uploader: db.uploader,
+		quota:    db.quota,
+		log:      compactor.NewLog(db.cfg.SnapshotLogBytes, logBytes, db.quota),
+		memory:   budget.NewWarner(db.cfg.process, db.cfg.sizes(), db.log),
+
+		feeds: feed.Feeds{Commit: db.commitIndex},
+		rate:  feed.NewSendRate(db.cfg.SnapshotRateBytes, demand),
+
+		applying:   wait.NewLock(),
+		watch:      consensus.NewApplyWatch(db.state.Progress, db.applyStalled),
+		generation: &db.generation,
+	}
+}
+
+// newKeeper creates what scrubs the state, compares it with those of the other members, and repairs it.
+func (db *DB) newKeeper(demand *feed.Demand) *integrity.Keeper {
+	return integrity.New(integrity.Config{
+		ID:              db.cfg.ID,
+		ElectionTimeout: db.cfg.ElectionTimeout,
+		ScrubInterval:   db.cfg.ScrubInterval,
+
+		Dir:      db.dir,
+		Node:     db.node,
+		Peers:    db.group,
+		States:   db.trans,
+		FSM:      db.fsm,
+		SendRate: db.fsm.rate,
+		Demand:   demand,
+
+		Busy:    db.busy,
+		Failing: db.failing,
+		Logger:  db.log,
+	})
+}
+
+// newObserver creates what tells these parts of the node's elections, followers and stalls.
+func (db *DB) newObserver() observer {
+	return observer{
+		group:   db.group,
+		leases:  db.leases,
+		feeds:   &db.fsm.feeds,
+		events:  db.events,
+		counts:  &db.counts,
+		log:     db.log,
+		changed: db.cfg.edges().Changed,
+	}
+}
+
+// newCompactor returns the job that compacts the history. stored is the state as Open has found it.
+func (db *DB) newCompactor(stored store.State) func(context.Context) {
+	cfg := compactor.Config{
+		Age:         db.cfg.HistoryAge,
+		Revisions:   db.cfg.HistoryRevisions,
+		Interval:    db.cfg.CompactionInterval,
+		KeepsEvents: db.keepsAgedEvents.Load,
+		Now:         db.cfg.edges().Now,
+		Stored:      stored,
+		State:       db.state,
+		Node:        db.node,
+		Failing:     db.failing,
+	}
+	return func(ctx context.Context) { compactor.Run(ctx, cfg) }
+}
