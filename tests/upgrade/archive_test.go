@@ -15,6 +15,7 @@ import (
 func TestDowntimeWithAnArchiveOfV060(t *testing.T) { countDowntime(t, v060) }
 func TestDowntimeWithAnArchiveOfV070(t *testing.T) { countDowntime(t, v070) }
 func TestDowntimeWithAnArchiveOfV080(t *testing.T) { countDowntime(t, v080) }
+func TestDowntimeWithAnArchiveOfV090(t *testing.T) { countDowntime(t, v090) }
 
 // countDowntime passes one archive between single stores without a disk, from an earlier release
 // to this one and back.
@@ -48,6 +49,7 @@ func countDowntime(t *testing.T, commit string) {
 
 func TestShortRunsBesideV070(t *testing.T) { takeTurns(t, v070) }
 func TestShortRunsBesideV080(t *testing.T) { takeTurns(t, v080) }
+func TestShortRunsBesideV090(t *testing.T) { takeTurns(t, v090) }
 
 // takeTurns lets two releases take turns at a job without a disk. Each run must find the writes of
 // all runs before it, also once their timelines are old enough to be pruned. The earlier release

@@ -21,6 +21,7 @@ func TestQueueBesideV050(t *testing.T)    { shareQueue(t, v050) }
 func TestQueueBesideV060(t *testing.T)    { shareQueue(t, v060) }
 func TestQueueBesideV070(t *testing.T)    { shareQueue(t, v070) }
 func TestQueueBesideV080(t *testing.T)    { shareQueue(t, v080) }
+func TestQueueBesideV090(t *testing.T)    { shareQueue(t, v090) }
 
 // shareQueue passes jobs back and forth between workers of an earlier release and of this one.
 func shareQueue(t *testing.T, commit string) {

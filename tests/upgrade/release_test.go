@@ -29,6 +29,9 @@ const v070 = "4cd1613c"
 // v080 is the commit of v0.8.0, the last release with format 5.
 const v080 = "595b029b"
 
+// v090 is the commit of v0.9.0, which has format 6, like this release.
+const v090 = "000b7b97"
+
 // release contains the paths of a release's programs.
 type release struct{ replkv, load string }
 

@@ -25,9 +25,10 @@ func TestServiceLivesThroughUpgrade(t *testing.T) {
 	t.Run("v0.6.0", func(t *testing.T) { liveThroughUpgrade(t, v060, 5) })
 	t.Run("v0.7.0", func(t *testing.T) { liveThroughUpgrade(t, v070, 5) })
 	t.Run("v0.8.0", func(t *testing.T) { liveThroughUpgrade(t, v080, 5) })
+	t.Run("v0.9.0", func(t *testing.T) { liveThroughUpgrade(t, v090, 6) })
 }
 
-// liveThroughUpgrade starts from a release with the given format. If that is format 5, the release
+// liveThroughUpgrade starts from a release with the given format. From format 5 on, the release
 // must also take over all that this one has written before the format is raised.
 func liveThroughUpgrade(t *testing.T, commit string, format uint32) {
 	const newest = uint32(command.NewestFormat)
@@ -47,7 +48,9 @@ func liveThroughUpgrade(t *testing.T, commit string, format uint32) {
 	}
 	c := s.Members[2]
 	s.replace(c, oldApp)
-	s.refused("unknown to c", s.next, "upgrade", "-e", s.Members[0].Addr)
+	if format < newest {
+		s.refused("unknown to c", s.next, "upgrade", "-e", s.Members[0].Addr)
+	}
 	s.command(s.next, "member", "lead", c.ID)
 	s.carryOn("went back with c, which leads")
 	s.replace(c, nextApp)

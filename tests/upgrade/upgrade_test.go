@@ -68,6 +68,25 @@ func TestBesideV050(t *testing.T)    { raiseFormat(goBack(runBeside(t, v050))) }
 func TestBesideV060(t *testing.T)    { raiseFormat(goBack(leadAgain(runBeside(t, v060)))) }
 func TestBesideV070(t *testing.T)    { raiseFormat(goBack(leadAgain(runBeside(t, v070)))) }
 func TestBesideV080(t *testing.T)    { raiseFormat(goBack(leadAgain(runBeside(t, v080)))) }
+func TestBesideV090(t *testing.T)    { goBackWithAll(leadAgain(runBeside(t, v090))) }
+
+// goBackWithAll is for an earlier release with the same format. All members run this release, and
+// then the earlier one again, although "replkv upgrade" has run.
+func goBackWithAll(op *operator) {
+	op.restart(op.members[2], op.next)
+	op.until(healthy, op.next, "check")
+	op.until(raised, op.next, "upgrade")
+	op.work()
+	for _, m := range op.members {
+		op.restart(m, op.old)
+	}
+	op.work()
+	op.token.check()
+	op.until("member a: passed", op.old, "scrub", "a")
+	op.checkLoads()
+	op.token.expire()
+	op.until(healthy, op.old, "check")
+}
 
 // leadAgain lets the last member run this release, and then lead with the earlier one again.
 func leadAgain(op *operator) *operator {

@@ -18,6 +18,7 @@ func TestRolloutWithVotersFromV050(t *testing.T)    { rollOutWithVoters(t, v050)
 func TestRolloutWithVotersFromV060(t *testing.T)    { rollOutWithVoters(t, v060) }
 func TestRolloutWithVotersFromV070(t *testing.T)    { rollOutWithVoters(t, v070) }
 func TestRolloutWithVotersFromV080(t *testing.T)    { rollOutWithVoters(t, v080) }
+func TestRolloutWithVotersFromV090(t *testing.T)    { rollOutWithVoters(t, v090) }
 
 // rollOutWithVoters replaces the replicas of an earlier release with empty ones of this release,
 // and those with empty ones of the earlier release again. Like a Deployment, it stops an old

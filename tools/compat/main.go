@@ -21,7 +21,7 @@ import (
 
 // stable lists releases whose programs must work unchanged, by commit, because a clone may lack the
 // tags.
-var stable = []string{"6bd86ab", "6b3ae34", "aab66e0c", "8211dc88", "20f6b8bd", "36e8d115", "44441d6e", "4cd1613c", "595b029b"}
+var stable = []string{"6bd86ab", "6b3ae34", "aab66e0c", "8211dc88", "20f6b8bd", "36e8d115", "44441d6e", "4cd1613c", "595b029b", "000b7b97"}
 
 func main() {
 	if err := run(os.Args[1:]); err != nil {
