@@ -7,7 +7,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/internal/bridge/vacancy"
 	"github.com/replkv/replkv/store"
@@ -20,8 +19,8 @@ import (
 // Each name begins with that part.
 
 // dirCallbacks tells the later parts what the state has applied. The state takes functions, because
-// store.Options is released API. They are called only for the entries that raft applies, so all
-// parts exist by then. They must not block.
+// store.Options is released API. They may be called once raft applies entries. An opening
+// directory applies at most a configuration, and does not report that. They must not block.
 type dirCallbacks struct{ db *DB }
 
 func (c dirCallbacks) groupChanged() { c.db.group.Changed() }
@@ -36,12 +35,8 @@ func (c dirCallbacks) turnsApplied(txn *Txn, succeeded bool, member string) {
 
 // transportCallbacks lets the transport ask the parts that send through it. The transport takes
 // functions, because transport.Config is released API. They may be called once all parts exist and
-// raft is starting: the transport sends nothing by itself, and serves no request before then.
+// raft is starting. The transport sends nothing by itself, and its service is registered only later.
 type transportCallbacks struct{ db *DB }
-
-func (c transportCallbacks) auditRefused(ctx context.Context, err error) {
-	c.db.audit.Record(ctx, audit.Refused, "call as a member refused", "error", err)
-}
 
 func (c transportCallbacks) groupResolve(id string) (string, bool) { return c.db.group.Resolve(id) }
 func (c transportCallbacks) groupCheckPeer(id transport.Identity) error {

@@ -16,7 +16,7 @@ import (
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
-// facts gathers what the verdict depends on. s is complete except for the verdict.
+// facts gathers what the verdict depends on. s may lack what follows from these facts.
 func (db *DB) facts(s *Status, members []health.Peer) *health.Facts {
 	f := &health.Facts{
 		Now:             time.Now(),

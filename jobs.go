@@ -10,7 +10,7 @@ import (
 	"github.com/replkv/replkv/internal/upkeep/health"
 )
 
-// These are the jobs of startJobs that take more than one call on a part.
+// These are the jobs of startJobs that need arguments, or a step after their end.
 
 func (db *DB) logOutages(ctx context.Context) {
 	health.LogOutages(ctx, judged{db}, db.cfg.ElectionTimeout, db.log)

@@ -53,6 +53,10 @@ func (db *DB) newServer() (*grpc.Server, error) {
 	return s, errors.Join(db.RegisterClient(s, db.forCredentials), db.RegisterAdmin(s, db.forCredentials))
 }
 
+func (db *DB) auditRefusedPeer(ctx context.Context, err error) {
+	db.audit.Record(ctx, audit.Refused, "call as a member refused", "error", err)
+}
+
 // forCredentials is the ServiceOption of a store that has a secret.
 func (db *DB) forCredentials(o *service.Options) {
 	o.Authorize = db.authorizeCredential

@@ -38,8 +38,8 @@ import (
 
 // This file creates the parts of a member, in the order of their dependencies. A part receives
 // only parts that exist already. If it must call a later one, it gets a method named after that
-// part, from a variable named back (see callbacks.go). Any part may get db.fatal, which stops the
-// store, and db.background, which starts a goroutine.
+// part, from a variable named back (see callbacks.go). A comment marks each other call of that
+// kind. Any part may get db.fatal, which stops the store, and db.background, which starts a goroutine.
 
 // newDB returns a DB with the helpers that all parts share.
 func newDB(cfg Config, guard *gate.Gate) *DB {
@@ -123,7 +123,8 @@ func (db *DB) openDir() (*datadir.Dir, error) {
 	return datadir.Open(c)
 }
 
-// newTransport creates what carries messages between members. It passes no request on before raft has started.
+// newTransport creates what carries messages between members. It gets no request before its service is
+// registered, which happens after raft has started.
 func (db *DB) newTransport() (*transport.Transport, error) {
 	back := transportCallbacks{db}
 	id := db.dir.Identity.Recorded()
@@ -152,7 +153,7 @@ func (db *DB) newTransport() (*transport.Transport, error) {
 		Logger: db.log,
 
 		Handler:        &db.peers, // createParts fills it; it calls the group and the leases
-		Refused:        back.auditRefused,
+		Refused:        db.auditRefusedPeer,
 		Resolve:        back.groupResolve,
 		CheckPeer:      back.groupCheckPeer,
 		CheckVote:      back.groupCheckVote,
@@ -179,9 +180,11 @@ func (db *DB) newTransport() (*transport.Transport, error) {
 
 // createParts creates the parts that need nothing but the directory and the transport. It starts none of them.
 func (db *DB) createParts(start archiveStart) {
+	// The FSM begins another generation when it replaces the state.
+	db.generation.Store(&generation{ended: make(chan struct{})})
 	db.events = newEvents(&db.cfg.Events, db.failing)
 	db.node = db.newNode()
-	db.turns.Leads = db.node.Leading
+	db.turns.Leads = db.node.Leading // Updates that conflict take turns
 	db.turns.WriteTime = db.node.WriteTime
 	db.turns.Busy = db.busy
 	db.group = db.newGroup()
@@ -195,7 +198,6 @@ func (db *DB) createParts(start archiveStart) {
 	db.session = db.newSession()
 	db.writer = db.newWriter()
 	db.watches = db.newWatches()
-	db.generation.Store(&generation{ended: make(chan struct{})})
 	db.uploader = db.newUploader(start.records)
 	demand := &feed.Demand{ // transfers and comparisons slow down while callers are busy
 		Calls:   db.callCount,
@@ -230,7 +232,7 @@ func (db *DB) newNode() *consensus.Node {
 		State:           db.state,
 		WallClockLeases: leases,
 		Peers:           db.trans,
-		Vacancy:         *hidden.Of(db.trans),
+		Vacancy:         *hidden.Of(db.trans), // the node registers here, to report on its leader
 
 		Will:       back.groupWill,
 		Stopping:   back.groupStopping,
@@ -380,7 +382,7 @@ func (db *DB) newLeases() *lease.Leases {
 	return lease.NewLeases(lease.Config{
 		WallClock:  db.cfg.WallClockTTL,
 		Node:       db.node,
-		State:      db.state,
+		State:      db.state, // the leases register here, to hear of changed leases
 		Peers:      db.trans,
 		Room:       db.quota,
 		Readers:    db.readers,
