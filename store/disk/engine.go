@@ -43,8 +43,9 @@ import (
 //   - If Open fails to flush, Pebble retries forever (open.go:536). If Open fails after tables have
 //     been created, Pebble closes files that its goroutines are still using for compactions or
 //     statistics, which causes a panic (file_cache.go:517). Therefore, once the first table exists,
-//     all write errors are passed to fatal until the opened function is called. So is an error of
-//     the listing that follows these writes (open.go:609).
+//     all write errors are passed to fatal until the opened function is called. If the listing that
+//     follows these writes fails (open.go:609), it returns no names instead. Pebble only looks for
+//     old MANIFEST and OPTIONS files in it, which the next Open deletes.
 //
 //   - If Pebble cannot finish a blob file, it closes the file twice, which causes a panic
 //     (sstable/blob/blob.go:313). All errors that occur while writing these files are therefore
@@ -134,8 +135,8 @@ func (e *forEngine) haltIfFailed() {
 
 func (e *forEngine) List(dir string) ([]string, error) {
 	names, err := e.FS.List(dir)
-	if e.written.Load() { // until then no compaction runs, and Open can fail and unlock the directory
-		err = e.check(dir, err)
+	if err != nil && e.written.Load() && e.tables.Load() && !e.opened.Load() { // the last one of Open; see ForEngine
+		return nil, nil
 	}
 	return names, err
 }

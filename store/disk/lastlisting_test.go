@@ -11,28 +11,27 @@ import (
 	"github.com/replkv/replkv/store/disk/faultfs"
 )
 
-// Pebble's Open lists the directory once more at its end, when a compaction may be running.
-func TestOnlyLastListingOfOpenIsFatal(t *testing.T) {
+// Pebble's Open lists the directory once more at its end, when a compaction may be running. An error
+// would make that compaction panic, and a halt would keep the directory locked.
+func TestOnlyLastListingOfOpenHidesItsError(t *testing.T) {
 	faulty := faultfs.New(disk.NewMem())
 	if err := errors.Join(disk.MkdirAll(faulty, "db"), disk.Mark(faulty, "db/000001.sst")); err != nil {
 		t.Fatal(err)
 	}
-	var fatal error
-	fs, opened, _, _ := disk.ForEngine(faulty, "db", nil, func(err error) { fatal = err })
+	fs, opened, _, _ := disk.ForEngine(faulty, "db", nil, func(err error) { t.Errorf("the engine halts: %v", err) })
 	faulty.SetFault(faultfs.Fail(syscall.EIO, faultfs.Of(faultfs.Read, "db")))
 	list := func(when string, want error) {
-		fatal = nil
-		if _, err := fs.List("db"); err == nil || !errors.Is(fatal, want) {
-			t.Errorf("%s, List returns %v, and the fatal error is %v, want %v", when, err, fatal, want)
+		if names, err := fs.List("db"); len(names) > 0 || !errors.Is(err, want) {
+			t.Errorf("%s, List returns %q and %v, want %v", when, names, err, want)
 		}
 	}
-	list("before the first write", nil)
+	list("before the first write", syscall.EIO)
 	f, err := fs.Create("db/MANIFEST-000002", vfs.WriteCategoryUnspecified)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	list("after the first write", syscall.EIO)
+	list("after the first write", nil)
 	opened()
-	list("after Open", nil)
+	list("after Open", syscall.EIO)
 }
