@@ -169,6 +169,25 @@ func TestNewcomerCrashesWhileAllVotersStop(t *testing.T) {
 	})
 }
 
+// A wait for that spare would take the time that the last upload needs.
+func TestSpareThatHasDiedDelaysNoStop(t *testing.T) {
+	withVoters(t, 3, func(t *testing.T, c *Cluster, b *membucket.Bucket) {
+		c.kill(c.surge())
+		time.Sleep(2 * time.Second)
+		rev, err := c.DB(0).Set(t.Context(), "last", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		began := time.Now()
+		if err := c.deleteReplicas(0, 1, 2)(); err != nil || time.Since(began) > 10*time.Second {
+			t.Errorf("Shutdown returns %v after %v", err, time.Since(began))
+		}
+		if got, err := cluster.RestoreArchive(t.Context(), archive.Source{Bucket: b}); err != nil || got.Revision != rev {
+			t.Errorf("restored revision %d with the error %v, want revision %d", got.Revision, err, rev)
+		}
+	})
+}
+
 // leaveVotesTo starts n spares, and then deletes all voters. It returns those spares.
 func (c *Cluster) leaveVotesTo(n int) (heirs []int) {
 	c.t.Helper()

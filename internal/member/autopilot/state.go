@@ -81,6 +81,7 @@ type Standing struct {
 	Suspected   bool      // a peer has rejected its data directory, so it must poll the others
 	Doubt, Out  error     // the rejections that have put it into the states Suspect and Rejected
 	Stopping    bool
+	StopBegan   time.Time
 	LastVoters  []kv.Member // the voters when the member began to stop
 	Foreign     error       // set if another cluster runs under the same DNS name or in the same list
 	SplitBrain  SplitBrainStatus

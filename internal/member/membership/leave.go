@@ -34,6 +34,7 @@ func (g *Group) Stop() {
 	g.standing.change(func(s *autopilot.Standing) {
 		if !s.Stopping {
 			s.Stopping = true
+			s.StopBegan = time.Now()
 			s.LastVoters = voters
 		}
 	})
@@ -94,11 +95,13 @@ func (g *Group) Leave(ctx context.Context) error {
 	// The leader's last word may be out of date, for example if the spare has begun to stop since.
 	rows := g.lastLook(ctx, held)
 	duty := g.shutdownDelay(rows, held)
+	advice := "start it again with its directory"
 	if duty != autopilot.NoDelay && g.settings.Restores && g.mayElect() && rows.AllStop(g.standing.get().LastVoters) {
 		g.yield(ctx)
+		advice = "keep the other members running, and start new ones, or this one with its directory"
 	}
 	if duty == autopilot.AwaitSpare || duty == autopilot.KeepQuorum {
-		return fmt.Errorf("%w: %v; start it again with its directory", ErrNoSuccessor, duty)
+		return fmt.Errorf("%w: %v; %s", ErrNoSuccessor, duty, advice)
 	}
 	return nil
 }
@@ -176,14 +179,14 @@ func (g *Group) awaitRelease(ctx context.Context) (held, released bool) {
 	}
 }
 
-// expects reports whether another member is a spare, or has become a voter since Stop, and has run
-// beside this one without saying goodbye. If it has crashed, it comes back with data that keeps the
-// next replicas from restoring. The same holds for an older voter, but that may be dead for good,
-// and would then hold up every stop.
+// expects reports whether another member is a spare, or has become a voter since Stop, and has
+// answered since then without saying goodbye. If it has crashed, it comes back with data that keeps
+// the next replicas from restoring. The same holds for an older voter, and for a member that was
+// down before Stop. But those may be dead for good, and the wait takes time from the last upload.
 func (g *Group) expects(r autopilot.Row) bool {
 	s, p := g.standing.get(), g.peers.Get(r.ID)
 	_, voted := kv.Membership{Members: s.LastVoters}.Find(r.ID)
-	return s.Stopping && !voted && (r.Spare || r.Voter) && !p.Contact.IsZero() && !p.Stopping
+	return s.Stopping && !voted && (r.Spare || r.Voter) && !p.Contact.Before(s.StopBegan) && !p.Stopping
 }
 
 // anyStays reports whether another member has not said goodbye.
