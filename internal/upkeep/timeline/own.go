@@ -9,6 +9,7 @@ import (
 
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/upkeep/catalog"
+	"github.com/replkv/replkv/kv"
 )
 
 // This file decides which timeline in the archive is the cluster's own. A cluster that was started
@@ -146,12 +147,19 @@ func (h committedLog) splitRecord(x *candidateTimeline, identities []string, ter
 }
 
 // ownRecords returns the newest owner record of each timeline that names this cluster, newest first.
-//
-// A lost cluster may have admitted the directory in which this one was then restored, so its record
-// can name this cluster, too. Such a record is left out. The revision proves that the restore has
-// taken effect here, and was not merely attempted by a member that has then joined the old cluster.
 func (u *Uploader) ownRecords(meta catalog.Metadata) []*catalog.OwnerRecord {
-	own, revision := meta.RecordsWithIdentity(u.identityHashes()), u.cfg.State.State().Revision
+	state := u.cfg.State.State()
+	return withoutLostClusters(meta, meta.RecordsWithIdentity(u.identityHashes()), state.Lineage(), state.Revision)
+}
+
+// withoutLostClusters removes the records of the clusters that this one was restored from. Such a
+// cluster may have admitted the directory in which this one was then restored, so its record can
+// name this cluster, too. The revision proves that the restore has taken effect here, and was not
+// merely attempted by a member that has then joined the old cluster.
+//
+// A record with this cluster's history ID always stays. v0.9.0 has then written this cluster's data
+// into that timeline, and leaving it would make a second branch.
+func withoutLostClusters(meta catalog.Metadata, own []*catalog.OwnerRecord, lineage [16]byte, revision kv.Revision) []*catalog.OwnerRecord {
 	lost := map[string]bool{}
 	for _, c := range own {
 		if !c.Split && revision >= c.Origin.Revision+command.FoundingGap {
@@ -160,7 +168,9 @@ func (u *Uploader) ownRecords(meta catalog.Metadata) []*catalog.OwnerRecord {
 			}
 		}
 	}
-	return slices.DeleteFunc(own, func(c *catalog.OwnerRecord) bool { return lost[c.Timeline] })
+	return slices.DeleteFunc(own, func(c *catalog.OwnerRecord) bool {
+		return lost[c.Timeline] && !slices.Contains(c.IdentityHashes, catalog.IdentityHash(lineage))
+	})
 }
 
 // listCandidates lists the timelines of ownRecords. For the timeline that the member has used

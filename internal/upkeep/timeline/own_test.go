@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/testkit/membucket"
 	"github.com/replkv/replkv/internal/upkeep/catalog"
 	"github.com/replkv/replkv/kv"
@@ -47,6 +48,31 @@ func TestChoose(t *testing.T) {
 		}
 		if got != c.want {
 			t.Errorf("chooseTimeline(%q, %q) = %q, want %q", c.candidates, c.remembered, got, c.want)
+		}
+	}
+}
+
+func TestLostClustersTimelineIsOwnOnlyIfThisClusterHasWrittenIt(t *testing.T) {
+	directory, lost, restored := [16]byte{1}, [16]byte{2}, [16]byte{3}
+	record := func(timeline, parent string, lineage [16]byte) *catalog.OwnerRecord {
+		return &catalog.OwnerRecord{
+			Timeline:       timeline,
+			Origin:         catalog.Origin{Timeline: parent},
+			IdentityHashes: []string{catalog.IdentityHash(directory), catalog.IdentityHash(lineage)},
+		}
+	}
+	for writer, want := range map[[16]byte]string{lost: "child", restored: "parent child"} {
+		parent, child := record("parent", "", writer), record("child", "parent", restored)
+		meta := catalog.Metadata{
+			Listed:       make([]archive.Object, 2),
+			NewestRecord: map[string]*catalog.OwnerRecord{"parent": parent, "child": child},
+		}
+		var got []string
+		for _, c := range withoutLostClusters(meta, []*catalog.OwnerRecord{parent, child}, restored, command.FoundingGap) {
+			got = append(got, c.Timeline)
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("after the cluster %x has written the parent, the own timelines are %q, want %q", writer[0], got, want)
 		}
 	}
 }
