@@ -1,6 +1,7 @@
 package offsite
 
 import (
+	"bytes"
 	"os/exec"
 	"regexp"
 	"strings"
@@ -26,8 +27,8 @@ var (
 // processLine returns the credential_process of a profile, with its quotes and without its comment.
 // plain is the line as the parser usually returns it, which may end at a "#" or ";" within quotes.
 func processLine(text []byte, profile, plain string) string {
-	if plain == "" {
-		return ""
+	if plain == "" || bytes.Contains(text, []byte("%(")) { // a reference such as %(name)s would bring its own quotes and comment
+		return plain
 	}
 	literally := ini.LoadOptions{IgnoreInlineComment: true, PreserveSurroundedQuote: true}
 	whole := parseProfile(text, profile, literally)["credential_process"]

@@ -34,13 +34,15 @@ func TestCommandOfAProfile(t *testing.T) {
 		`C:\bin\keys.exe DOMAIN\ann a\ b`:            {`C:\bin\keys.exe`, `DOMAIN\ann`, `a\`, "b"},
 		`echo { "a": { "b": "c" } } "d e"`:           {"echo", "{", `"a":`, "{", `"b":`, `"c"`, "}", "}", "d e"},
 		`echo [{ "a": [ { "b": "c" } ], "d": "e" }]`: {"echo", "[{", `"a":`, "[", "{", `"b":`, `"c"`, "}", "],", `"d":`, `"e"`, "}]"},
-		`keys prod#1`:                   {"keys", "prod"},
-		`keys O'Neil ; Ann's 'old one'`: {"keys", "O'Neil"},
-		"`keys prod#1`":                 {"keys", "prod#1"},
-		`"` + self + ` --role backup"`:  {self, "--role", "backup"},
-		`'` + self + ` x' # a comment`:  {self, "x"},
+		`keys %(role)s last`:                         {"keys", "prod", "last"},
+		`keys --of=%(name)s-x`:                       {"keys", "--of=ann-x"},
+		`keys prod#1`:                                {"keys", "prod"},
+		`keys O'Neil ; Ann's 'old one'`:              {"keys", "O'Neil"},
+		"`keys prod#1`":                              {"keys", "prod#1"},
+		`"` + self + ` --role backup"`:               {self, "--role", "backup"},
+		`'` + self + ` x' # a comment`:               {self, "x"},
 	} {
-		text := []byte("[default]\ncredential_process = " + line + "\n")
+		text := []byte("[default]\nrole = prod # Ann's\nname = \"ann\"\ncredential_process = " + line + "\n")
 		plain := parseProfile(text, "default", ini.LoadOptions{})["credential_process"]
 		if got := commandOf(processLine(text, "default", plain)); !slices.Equal(got, want) {
 			t.Errorf("%s: got %q, want %q", line, got, want)
