@@ -95,13 +95,11 @@ func (g *Group) Leave(ctx context.Context) error {
 	// The leader's last word may be out of date, for example if the spare has begun to stop since.
 	rows := g.lastLook(ctx, held)
 	duty := g.shutdownDelay(rows, held)
-	advice := "start it again with its directory"
 	if duty != autopilot.NoDelay && g.settings.Restores && g.mayElect() && rows.AllStop(g.standing.get().LastVoters) {
 		g.yield(ctx)
-		advice = "keep the other members running, and start new ones, or this one with its directory"
 	}
 	if duty == autopilot.AwaitSpare || duty == autopilot.KeepQuorum {
-		return fmt.Errorf("%w: %v; %s", ErrNoSuccessor, duty, advice)
+		return fmt.Errorf("%w: %v; keep the other members running, and start it again with its directory", ErrNoSuccessor, duty)
 	}
 	return nil
 }
