@@ -169,6 +169,39 @@ func TestNewcomerCrashesWhileAllVotersStop(t *testing.T) {
 	})
 }
 
+// Nobody has taken the votes, so one voter with its directory would have no quorum.
+func TestAdviceAfterAllVotersHaveStopped(t *testing.T) {
+	for name, disks := range map[string]bool{"with their directories": true, "empty": false} {
+		t.Run(name, func(t *testing.T) {
+			withVoters(t, 3, func(t *testing.T, c *Cluster, b *membucket.Bucket) {
+				newcomer := c.in.Add()
+				refuseUploads(b, time.Second)
+				c.writes(0, "last")
+				await := c.deleteReplicas(0, 1, 2)
+				time.Sleep(100 * time.Millisecond)
+				c.finds(c.deploy(newcomer), "last")
+				c.Crash(newcomer)
+				const advice = "start all voters again, either all with their directories or all with empty ones"
+				if err := await(); !errors.Is(err, replkv.ErrNoSuccessor) || !strings.Contains(err.Error(), advice) {
+					t.Fatalf("Shutdown returns %v", err)
+				}
+				c.in.Registry.List(c.in.At(newcomer).Addr, false)
+				c.in.At(newcomer).Out = true
+				voters := []int{0, 1, 2}
+				if !disks {
+					voters = []int{c.in.Add(), c.in.Add(), c.in.Add()}
+				}
+				for _, i := range voters {
+					c.in.At(i).Out = false
+					c.deploy(i)
+				}
+				c.within(voters[0], replkv.Healthy, "")
+				c.finds(voters[0], "first", "last")
+			})
+		})
+	}
+}
+
 // A wait for that spare would take the time that the last upload needs.
 func TestSpareThatHasDiedDelaysNoStop(t *testing.T) {
 	withVoters(t, 3, func(t *testing.T, c *Cluster, b *membucket.Bucket) {
