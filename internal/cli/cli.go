@@ -36,7 +36,7 @@ func DefineScrubInterval(f Flags, p *time.Duration) {
 // may restore itself in Open, which takes long, and which the next start repeats if the process
 // exits meanwhile. Open also limits the heap of the process.
 func Open(ctx context.Context, cfg replkv.Config) (*replkv.DB, error) {
-	if limit := budget.LimitHeap(); limit > 0 {
+	if limit := budget.LimitHeap(cfg.CacheBytes); limit > 0 {
 		cfg.Logger.Info("the heap has a soft limit; GOMEMLIMIT overrides it", "limit_bytes", limit)
 	}
 	if !cfg.Archive.RestoreEmpty {

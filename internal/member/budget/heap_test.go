@@ -7,13 +7,15 @@ import (
 )
 
 func TestSoftLimit(t *testing.T) {
-	for _, c := range []struct{ memory, want int64 }{
-		{16, 8},
-		{128, 94},
-		{256, 170},
-		{4096, 3072},
+	for _, c := range []struct{ memory, cache, want int64 }{
+		{16, 0, 8},
+		{128, 0, 94},
+		{256, 0, 170},
+		{4096, 0, 3072},
+		{256, 8, 216},
+		{256, 300, 170},
 	} {
-		if got := (Process{Memory: c.memory * mib}).softLimit(); got != c.want*mib {
+		if got := (Process{Memory: c.memory * mib}).softLimit(c.cache * mib); got != c.want*mib {
 			t.Errorf("%+v: got %d MiB", c, got/mib)
 		}
 	}
@@ -29,14 +31,14 @@ func TestLimitHeap(t *testing.T) {
 	t.Setenv("GOGC", "")
 	for name, value := range map[string]string{"GOMEMLIMIT": "off", "GOGC": "25"} {
 		t.Setenv(name, value)
-		LimitHeap()
+		LimitHeap(0)
 		if got := debug.SetMemoryLimit(-1); got != math.MaxInt64 {
 			t.Errorf("despite %s, the limit is %d", name, got)
 		}
 		t.Setenv(name, "")
 	}
-	LimitHeap()
-	if got := debug.SetMemoryLimit(-1); got != before.softLimit() {
+	LimitHeap(0)
+	if got := debug.SetMemoryLimit(-1); got != before.softLimit(0) {
 		t.Errorf("the limit is %d, with %d bytes of memory", got, before.Memory)
 	}
 	if got, want := Here().Sizes(0), before.Sizes(0); got != want {
