@@ -1,7 +1,6 @@
 package offsite
 
 import (
-	"bytes"
 	"os/exec"
 	"regexp"
 	"strings"
@@ -27,15 +26,20 @@ var (
 // processLine returns the credential_process of a profile, with its quotes and without its comment.
 // plain is the line as the parser usually returns it, which may end at a "#" or ";" within quotes.
 func processLine(text []byte, profile, plain string) string {
-	if plain == "" || bytes.Contains(text, []byte("%(")) { // a reference such as %(name)s would bring its own quotes and comment
+	literally := ini.LoadOptions{IgnoreInlineComment: true, PreserveSurroundedQuote: true}
+	section := sectionOf(text, profile, literally)
+	if plain == "" || section == nil {
 		return plain
 	}
-	literally := ini.LoadOptions{IgnoreInlineComment: true, PreserveSurroundedQuote: true}
-	whole := parseProfile(text, profile, literally)["credential_process"]
+	whole := section.Key("credential_process").Value()
 	if whole == plain || !strings.ContainsAny(whole, `"'`) { // no comment, or no quotes
 		return plain
 	}
-	return beforeComment.FindString(whole)
+	line := beforeComment.FindString(whole)
+	if strings.Contains(line, "%(") { // only plain has the value of a reference such as %(name)s
+		return plain
+	}
+	return line
 }
 
 // commandOf returns the program and its arguments.

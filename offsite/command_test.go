@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"gopkg.in/ini.v1"
 )
 
 func TestCommandOfAProfile(t *testing.T) {
@@ -36,6 +34,7 @@ func TestCommandOfAProfile(t *testing.T) {
 		`echo [{ "a": [ { "b": "c" } ], "d": "e" }]`: {"echo", "[{", `"a":`, "[", "{", `"b":`, `"c"`, "}", "],", `"d":`, `"e"`, "}]"},
 		`keys %(role)s last`:                         {"keys", "prod", "last"},
 		`keys --of=%(name)s-x`:                       {"keys", "--of=ann-x"},
+		`keys "a;b" # date +%(%F)T`:                  {"keys", "a;b"},
 		`keys prod#1`:                                {"keys", "prod"},
 		`keys O'Neil ; Ann's 'old one'`:              {"keys", "O'Neil"},
 		"`keys prod#1`":                              {"keys", "prod#1"},
@@ -43,7 +42,7 @@ func TestCommandOfAProfile(t *testing.T) {
 		`'` + self + ` x' # a comment`:               {self, "x"},
 	} {
 		text := []byte("[default]\nrole = prod # Ann's\nname = \"ann\"\ncredential_process = " + line + "\n")
-		plain := parseProfile(text, "default", ini.LoadOptions{})["credential_process"]
+		plain := parseProfile(text, "default")["credential_process"]
 		if got := commandOf(processLine(text, "default", plain)); !slices.Equal(got, want) {
 			t.Errorf("%s: got %q, want %q", line, got, want)
 		}
