@@ -91,6 +91,17 @@ func TestSendAheadOnce(t *testing.T) {
 	})
 }
 
+func TestEntriesSentAheadAreNotCommitted(t *testing.T) {
+	bubble(t, func(t *testing.T, n *memnet.Network) {
+		p := newAheadPair(t, n)
+		p.ahead(2, 3)
+		p.has(3, 2)
+		if last := p.f.commits[len(p.f.commits)-1]; last != 1 {
+			t.Errorf("the follower got commit index %d, but the leader's is 1", last)
+		}
+	})
+}
+
 func TestSendAheadBatches(t *testing.T) {
 	bubble(t, func(t *testing.T, n *memnet.Network) {
 		p := newAheadPair(t, n)

@@ -163,7 +163,7 @@ var ofReplication = []mutant{
 		file: "transport/ahead.go",
 		old:  "Entries: entries, LeaderCommitIndex: a.commit}",
 		new:  "Entries: entries, LeaderCommitIndex: a.commit + uint64(len(entries))}",
-		by:   trial{profile: "partitions", why: differ + "|" + watched + "|" + stale},
+		by:   trial{pkg: "transport", run: "^TestEntriesSentAheadAreNotCommitted$", why: `but the leader's is 1`},
 	},
 	{
 		name: "a follower commits entries that the leader has not verified",
