@@ -116,9 +116,21 @@ func shareQueue(t *testing.T, commit string) {
 		want(old("hold"), "g#1")
 		unique("h", "again")
 		unique("merged", "again")
-		want(work(finish), "h#1")
-		revoke()
-		want(work(finish), "g#2")
+		if commit == v090 { // it knows unique jobs, so h waits for g
+			brief, stop := context.WithTimeout(ctx, time.Second)
+			q.Work(brief, 1, func(_ context.Context, job *queue.Job[string]) error {
+				t.Errorf("%s runs beside g", job.Value)
+				return nil
+			})
+			stop()
+			revoke()
+			first, second := work(finish), work(finish)
+			want(min(first, second)+" "+max(first, second), "g#2 h#1")
+		} else {
+			want(work(finish), "h#1")
+			revoke()
+			want(work(finish), "g#2")
+		}
 	}
 	for _, prefix := range []string{"q/values/", "q/waiting/", "q/running/", "q/dead/", "q/unique/"} {
 		if n, err := db.Count(ctx, kv.Prefix(prefix)); n != 0 || err != nil {
