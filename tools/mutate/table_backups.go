@@ -7,7 +7,7 @@ var ofBackups = []mutant{
 		file: "store/restore.go",
 		old:  "a.st.Revision += command.FoundingGap",
 		new:  "a.st.Revision++",
-		by:   trial{pkg: "tests/cluster", run: "^TestBackupRestore$", why: `the old cluster is at \d+`},
+		by:   trial{pkg: "store", run: "^TestFirstRevision$", why: `format 3: revision 2,`},
 	},
 	{
 		name: "a restored cluster keeps the old cluster's ID",

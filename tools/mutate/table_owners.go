@@ -35,6 +35,6 @@ var ofOwners = []mutant{
 		file: "store/disk/resolve.go",
 		old:  "	return resolved\n",
 		new:  "	return dir + resolved[:0]\n",
-		by:   trial{pkg: "tests/cluster", run: "^TestPathChangesMeaning$", why: `no such file|the other directory contains`},
+		by:   trial{pkg: "tests/cluster", run: "^TestPathChangesMeaning$", why: `was deleted, moved or replaced|the other directory contains`},
 	},
 }
