@@ -169,7 +169,8 @@ func TestNewcomerCrashesWhileAllVotersStop(t *testing.T) {
 	})
 }
 
-// Nobody has taken the votes, so one voter with its directory would have no quorum.
+// Nobody has taken the votes, so one voter with its directory would have no quorum. The manual also
+// offers to empty all directories.
 func TestAdviceAfterAllVotersHaveStopped(t *testing.T) {
 	for name, disks := range map[string]bool{"with their directories": true, "empty": false} {
 		t.Run(name, func(t *testing.T) {
@@ -181,7 +182,7 @@ func TestAdviceAfterAllVotersHaveStopped(t *testing.T) {
 				time.Sleep(100 * time.Millisecond)
 				c.finds(c.deploy(newcomer), "last")
 				c.Crash(newcomer)
-				const advice = "start all voters again, either all with their directories or all with empty ones"
+				const advice = "start all stopped voters again with their directories"
 				if err := await(); !errors.Is(err, replkv.ErrNoSuccessor) || !strings.Contains(err.Error(), advice) {
 					t.Fatalf("Shutdown returns %v", err)
 				}

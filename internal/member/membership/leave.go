@@ -95,16 +95,11 @@ func (g *Group) Leave(ctx context.Context) error {
 	// The leader's last word may be out of date, for example if the spare has begun to stop since.
 	rows := g.lastLook(ctx, held)
 	duty := g.shutdownDelay(rows, held)
-	advice := "keep the other members running, and start it again with its directory"
-	if duty != autopilot.NoDelay && g.settings.Restores && rows.AllStop(g.standing.get().LastVoters) {
-		// This holds whether or not anybody takes the votes.
-		advice = "keep any new members running, and start all voters again, either all with their directories or all with empty ones"
-		if g.mayElect() {
-			g.yield(ctx)
-		}
+	if duty != autopilot.NoDelay && g.settings.Restores && g.mayElect() && rows.AllStop(g.standing.get().LastVoters) {
+		g.yield(ctx)
 	}
 	if duty == autopilot.AwaitSpare || duty == autopilot.KeepQuorum {
-		return fmt.Errorf("%w: %v; %s", ErrNoSuccessor, duty, advice)
+		return fmt.Errorf("%w: %v; keep the other members running, and start all stopped voters again with their directories", ErrNoSuccessor, duty)
 	}
 	return nil
 }
