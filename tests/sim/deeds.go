@@ -30,7 +30,17 @@ func (o *operator) dispensable() (i int, ok bool) {
 	if o.unsettled(false) != "" {
 		return 0, false
 	}
+	// A replica with an earlier disk is as good as lost, but its status shows that only after a while.
+	o.rolledBack = slices.DeleteFunc(o.rolledBack, func(i int) bool { return o.c.At(i).Out || o.allKnow(i) })
+	if len(o.rolledBack) > 0 {
+		return 0, false
+	}
 	return o.victim()
+}
+
+// allKnow reports whether all running replicas have heard of the present start of replica i.
+func (o *operator) allKnow(i int) bool {
+	return !slices.ContainsFunc(o.c.Up(), func(j int) bool { return !hook.Inspect(o.c.DB(j)).Knows(o.c.DB(i)) })
 }
 
 func (o *operator) swapDisk(i int, fs *disk.Mem) {
@@ -232,14 +242,14 @@ func (o *operator) loseDisk() string {
 // start, or from before a start that the others have not heard of.
 func (o *operator) earlierDisk() string {
 	i, ok := o.dispensable()
-	unaware := func(j int) bool { return !hook.Inspect(o.c.DB(j)).Knows(o.c.DB(i)) }
-	if !ok || o.earlier[i] == nil || o.faults > 0 || slices.ContainsFunc(o.c.Up(), unaware) {
+	if !ok || o.earlier[i] == nil || o.faults > 0 || !o.allKnow(i) {
 		return ""
 	}
 	o.c.Crash(i)
 	fs := o.earlier[i]
 	o.earlier[i] = o.c.At(i).FS
 	o.swapDisk(i, fs)
+	o.rolledBack = append(o.rolledBack, i)
 	o.start(i)
 	return o.c.At(i).ID + " has started with an earlier disk"
 }

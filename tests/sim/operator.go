@@ -40,6 +40,7 @@ type operator struct {
 	pending     []undo
 	faults      int               // that have not been undone
 	earlier     map[int]*disk.Mem // a disk from an earlier start of each replica
+	rolledBack  []int             // the replicas that have started with such a disk, until the others accept them
 	foreign     map[int]*disk.Mem // the disks of an earlier founding
 
 	mu      sync.Mutex // protects the field below
