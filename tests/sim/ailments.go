@@ -94,8 +94,7 @@ func (n *nemesis) holdSyncs(i int, delay func() time.Duration) (cure func()) {
 
 // crawl makes a member's syncs take longer than a normal write may.
 func (n *nemesis) crawl(i int) (string, func()) {
-	const longest = 4500 * time.Millisecond // a write may need two syncs, and stops its member after 10 s
-	d := min(time.Duration(3+n.rng.IntN(4))*n.r.plan.election, longest)
+	d := min(time.Duration(3+n.rng.IntN(4))*n.r.plan.election, n.r.plan.slowestSync())
 	return fmt.Sprintf("%v for a sync", d), n.holdSyncs(i, func() time.Duration { return d })
 }
 

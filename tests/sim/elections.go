@@ -87,9 +87,9 @@ func (s stableSteps) SetUint64(key []byte, value uint64) error {
 
 // watchStable gives member i the default log, wrapped in stableSteps.
 func (n *nemesis) watchStable(i int, cfg *replkv.Config) {
-	v, logger := n.member(i), cfg.Logger
+	v, logger, deadline := n.member(i), cfg.Logger, cfg.WriteDeadline
 	cfg.LogStore = func(dir string) (replkv.LogStore, error) {
-		o := raftlog.Options{FS: v.disk, Logger: logger}
+		o := raftlog.Options{FS: v.disk, Logger: logger, WriteDeadline: deadline}
 		if smallPieces(i) {
 			o.SegmentBytes = 16 << 10
 		}

@@ -29,7 +29,7 @@ func (n *nemesis) stall() string {
 	goOn := make(chan struct{})
 	end := sync.OnceFunc(func() { close(goOn) })
 	n.members[i].stalls = append(n.members[i].stalls, end)
-	time.AfterFunc(d, end) // must end even if the nemesis is blocked, because a member stops if its disk stalls for 10 s
+	time.AfterFunc(d, end) // must end even if the nemesis is blocked, because a member stops if its disk stalls for WriteDeadline
 	well := n.slowed(i, func(o faultfs.Op) error {
 		if slowable(o) {
 			<-goOn
