@@ -182,7 +182,7 @@ func TestAdviceAfterAllVotersHaveStopped(t *testing.T) {
 				time.Sleep(100 * time.Millisecond)
 				c.finds(c.deploy(newcomer), "last")
 				c.Crash(newcomer)
-				const advice = "start all stopped voters again with their directories"
+				const advice = "start all stopped voters again with their directories, unless new members have restored the archive by then"
 				if err := await(); !errors.Is(err, replkv.ErrNoSuccessor) || !strings.Contains(err.Error(), advice) {
 					t.Fatalf("Shutdown returns %v", err)
 				}

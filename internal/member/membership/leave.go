@@ -98,10 +98,15 @@ func (g *Group) Leave(ctx context.Context) error {
 	if duty != autopilot.NoDelay && g.settings.Restores && g.mayElect() && rows.AllStop(g.standing.get().LastVoters) {
 		g.yield(ctx)
 	}
-	if duty == autopilot.AwaitSpare || duty == autopilot.KeepQuorum {
-		return fmt.Errorf("%w: %v; keep the other members running, and start all stopped voters again with their directories", ErrNoSuccessor, duty)
+	if duty != autopilot.AwaitSpare && duty != autopilot.KeepQuorum {
+		return nil
 	}
-	return nil
+	advice := "keep the other members running, and start all stopped voters again with their directories"
+	if g.settings.Restores {
+		// After a restore, the old voters would form a second cluster.
+		advice += ", unless new members have restored the archive by then"
+	}
+	return fmt.Errorf("%w: %v; %s", ErrNoSuccessor, duty, advice)
 }
 
 // shutdownDelay decides from the result of lastLook. A quorum that is lost already is no reason to
