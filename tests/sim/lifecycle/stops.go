@@ -129,7 +129,9 @@ func (s *site) shortRuns() {
 	if s.clustered() {
 		runs = spread(s.dice, 2, 10)
 	}
+	helps := s.helps
 	for range runs {
+		s.helps = helps // the store has served since the last run's remedy, so that has worked
 		s.stopTogether(s.anySignal())
 		s.downtime()
 		s.resume(100 * ms)
