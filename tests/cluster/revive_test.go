@@ -178,3 +178,36 @@ func TestRestoreAfterLostMajority(t *testing.T) {
 		c.finds(0, "first")
 	})
 }
+
+// TestRestoredMemberReturnsAfterAnotherRestore follows the remedy in known-issues.md. The first
+// member to restore is its cluster's only voter, so it still leads when it returns.
+func TestRestoredMemberReturnsAfterAnotherRestore(t *testing.T) {
+	diskless(t, true, func(t *testing.T, c *Cluster, b *membucket.Bucket) {
+		c.loseDisks(0, 1, 2)
+		c.watch("the restore", func() bool { return c.DB(0).Status().Role == "leader" })
+		c.Crash(0)
+		c.in.Registry.List(c.in.At(0).Addr, false)
+		c.deploy(c.in.Add())
+		time.Sleep(time.Minute) // the second restore waits until the archive is quiet
+		c.settles(1, "m1 m2 m3")
+		c.writes(1, "second")
+
+		c.deploy(0)
+		time.Sleep(2 * time.Minute)
+		if _, err := c.DB(0).Set(t.Context(), "stray", nil); err == nil {
+			t.Fatal("the returned member accepts a write")
+		}
+		c.says(0, "accepts writes once 3 members vote")
+		c.says(1, "several branches")
+		c.writes(1, "third")
+
+		stray := c.DB(0).Status().Archive.Timeline
+		c.loseDisks(0)
+		if err := replkv.RetireTimelines(t.Context(), b, stray); err != nil {
+			t.Fatal(err)
+		}
+		c.settles(0, "(m0) m1 m2 m3")
+		c.within(1, replkv.Healthy, "")
+		c.finds(0, "first", "second", "third")
+	})
+}
