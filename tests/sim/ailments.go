@@ -98,6 +98,12 @@ func (n *nemesis) crawl(i int) (string, func()) {
 	return fmt.Sprintf("%v for a sync", d), n.holdSyncs(i, func() time.Duration { return d })
 }
 
+// mayCrawl reports whether a disk can crawl in this run.
+func (r *run) mayCrawl() bool {
+	lasting, _ := r.cfg.lastingAilment()
+	return lasting.name == crawlingDisk.name || r.plan.profile.has(crawlingDisk.name)
+}
+
 // stutter freezes a member's connections and its log for nine tenths of the time. To the others,
 // that looks like a process that hardly runs.
 func (n *nemesis) stutter(i int) (string, func()) {

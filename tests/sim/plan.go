@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/store/raftlog"
 	"github.com/replkv/replkv/tests/sim/workload"
 )
 
@@ -133,8 +132,6 @@ func (p *plan) configure(cfg *replkv.Config) {
 	cfg.ElectionTimeout, cfg.RequestTimeout, cfg.HistoryAge = p.election, p.request, p.history
 	cfg.SnapshotLogBytes, cfg.TrailingLogBytes = p.snapshot, p.trailing
 	cfg.CacheBytes = 4 << 20
-	// A write may wait for another write's sync, and then need two syncs to begin a new file.
-	cfg.WriteDeadline = max(raftlog.DefaultWriteDeadline, 3*p.slowestSync()+time.Second/2)
 }
 
 // slowestSync is the longest time that a crawling disk takes for a sync.

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -19,11 +20,18 @@ const (
 	calm = 12
 )
 
+// lastingAilment returns the ailment that besiege causes, and the random numbers for its other choices.
+func (c Config) lastingAilment() (ailment, *rand.Rand) {
+	rng := c.random(streamSiege)
+	return pick(rng, ailments...), rng
+}
+
 // besiege gives a cluster that has recovered one ailment that lasts, and checks the rules of
 // package liveness. Either a minority of the voters is sick, or a majority, which is then cured.
 func (n *nemesis) besiege() {
-	n.rng = n.r.cfg.random(streamSiege)
-	a, outage := pick(n.rng, ailments...), n.rng.IntN(3) == 0
+	a, rng := n.r.cfg.lastingAilment()
+	n.rng = rng
+	outage := n.rng.IntN(3) == 0
 	pause(context.Background(), calm*n.r.plan.election)
 	if !slices.ContainsFunc(n.c.Up(), func(i int) bool { return n.c.DB(i).Status().Health.State != replkv.Healthy }) {
 		n.r.count(countHealthy)

@@ -18,6 +18,7 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/internal/testkit/membucket"
+	"github.com/replkv/replkv/store/raftlog"
 	"github.com/replkv/replkv/tests/sim/lifecycle"
 	"github.com/replkv/replkv/tests/sim/workload"
 )
@@ -256,6 +257,10 @@ func (r *run) close() error {
 
 func (r *run) configure(i int, cfg *replkv.Config) {
 	r.plan.configure(cfg)
+	if r.mayCrawl() {
+		// A write may wait for another write's sync, and then need two syncs to begin a new file.
+		cfg.WriteDeadline = max(raftlog.DefaultWriteDeadline, 3*r.plan.slowestSync()+time.Second/2)
+	}
 	if r.archived() {
 		cfg.Archive.Bucket, cfg.Archive.MaxLoss = &r.bucket, time.Second
 	}
