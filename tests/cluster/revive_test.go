@@ -203,6 +203,9 @@ func TestRestoredMemberReturnsAfterAnotherRestore(t *testing.T) {
 
 		stray := c.DB(0).Status().Archive.Timeline
 		c.loseDisks(0)
+		if advice := c.DB(1).Status().Health.Advice; !strings.Contains(advice, "retire ARCHIVE "+stray) {
+			t.Fatalf("the leader does not advise to retire %s: %q", stray, advice)
+		}
 		if err := replkv.RetireTimelines(t.Context(), b, stray); err != nil {
 			t.Fatal(err)
 		}
