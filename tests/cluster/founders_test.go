@@ -33,7 +33,8 @@ func loseFounder(t *testing.T) (c *Cluster, lost int) {
 			}
 		}
 		c.Crash(lost)
-		if c.writes(leader, "k"); c.DB(leader).Status().Format == 1 {
+		c.writes(leader, "k")
+		if c.DB(leader).Status().Format == 1 {
 			return c, lost
 		}
 		c.kill((lost+1)%3, (lost+2)%3)

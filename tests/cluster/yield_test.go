@@ -141,7 +141,8 @@ func TestNewcomerWhileAllVotersStop(t *testing.T) {
 				for _, i := range fresh {
 					c.within(i, replkv.Healthy, "")
 				}
-				if c.finds(fresh[1], "first", "last"); c.DB(fresh[1]).Status().Lineage != lineage {
+				c.finds(fresh[1], "first", "last")
+				if c.DB(fresh[1]).Status().Lineage != lineage {
 					t.Error("the new replicas have restored the archive, and have not taken over")
 				}
 			})

@@ -108,7 +108,8 @@ func DecodeEnvelope(b []byte) (Envelope, error) {
 		if d.err == nil && (flags == 0 || flags&^envelopeFlagsKnown != 0) {
 			return e, fmt.Errorf("%w: the command envelope has unknown flags %#x", kv.ErrFormatTooNew, flags)
 		}
-		if e.EndsFormat0 = flags&envelopeEndsFormat0 != 0; flags&envelopeTenure != 0 {
+		e.EndsFormat0 = flags&envelopeEndsFormat0 != 0
+		if flags&envelopeTenure != 0 {
 			e.Tenure = Tenure{Term: d.uvarint(), Millis: d.uvarint()}
 		}
 		if flags&envelopeFirstRevision != 0 {

@@ -45,7 +45,8 @@ func (l *ledger) audit(p *process) bool {
 		case present:
 			w.lineage, w.waived = history, false
 		case w.waived || known[w.key] && w.counts():
-			if w.gone = true; !w.waived {
+			w.gone = true
+			if !w.waived {
 				lost++
 			}
 			w.waived = false

@@ -107,11 +107,14 @@ func (l *ledger) call(ctx context.Context, store replkv.KV, by string, d *dice, 
 	ops := []replkv.Op{replkv.SetOp(w.key, nil)}
 	if ttl > 0 && !l.noTTLs.Load() {
 		w.ttl = ttl
-	} else if w.register = fmt.Sprint(registerPrefix, d.intN(4)); d.percent(25) {
-		ops = append(ops, replkv.DeleteOp(replkv.Key(w.register)))
 	} else {
-		w.value = w.key
-		ops = append(ops, replkv.SetOp(w.register, []byte(w.value)))
+		w.register = fmt.Sprint(registerPrefix, d.intN(4))
+		if d.percent(25) {
+			ops = append(ops, replkv.DeleteOp(replkv.Key(w.register)))
+		} else {
+			w.value = w.key
+			ops = append(ops, replkv.SetOp(w.register, []byte(w.value)))
+		}
 	}
 	l.writes = append(l.writes, w)
 	l.mu.Unlock()

@@ -229,7 +229,8 @@ func (s *site) hit(f fate, machines ...*machine) {
 	s.faultsEnd.extend(0)
 	var down []*machine
 	for _, m := range machines {
-		if s.Note("%s %s", m.id, f); m.process == nil || !m.process.end(f, nil) {
+		s.Note("%s %s", m.id, f)
+		if m.process == nil || !m.process.end(f, nil) {
 			down = append(down, m)
 		}
 		if m.process != nil {
@@ -266,19 +267,22 @@ func (s *site) stop(how signal, apart time.Duration, machines ...*machine) (clea
 	machines, clean = shuffled(s.dice, machines), true
 	var processes []*process
 	for _, m := range machines {
-		if m.held = true; m.process != nil {
+		m.held = true
+		if m.process != nil {
 			processes = append(processes, m.process)
 		}
 	}
 	for _, m := range machines {
-		if s.signal(m, how); apart > 0 {
+		s.signal(m, how)
+		if apart > 0 {
 			s.wait(spread(s.dice, apart/100, apart))
 		}
 	}
 	began := time.Now()
 	for _, p := range processes {
 		for p.machine.process == p {
-			if s.tick(50 * ms); time.Since(began) > 2*stopLimit {
+			s.tick(50 * ms)
+			if time.Since(began) > 2*stopLimit {
 				s.abort("a stop does not end", "%s of %s", how, p.id)
 			}
 		}

@@ -246,7 +246,8 @@ func (p *process) end(f fate, err error) (ran bool) {
 // stop tells the program to end. Half of the programs first make one more write.
 func (p *process) stop(how signal, d *dice) {
 	db := p.db.Load()
-	if p.signal = how; how == sigkill {
+	p.signal = how
+	if how == sigkill {
 		p.end(killed, nil)
 		return
 	}

@@ -119,7 +119,8 @@ func (s *site) runCommand(m *machine, dir string, command func(replkv.Config) er
 			fs.CrashAfter(1+s.dice.intN(commandOps), func() { left = afterCrash(m.volume.fs, f, d) })
 		}
 		err := command(hook.WithEdges(cfg, edgesOf(m, fs)))
-		if fs.CrashAfter(0, nil); err != nil {
+		fs.CrashAfter(0, nil)
+		if err != nil {
 			s.abort("a restore or recovery by hand fails", "%v", err)
 		}
 		if left == nil {
@@ -127,7 +128,8 @@ func (s *site) runCommand(m *machine, dir string, command func(replkv.Config) er
 		}
 		s.Note("the command %s", f)
 		s.Count(countKilledCommands)
-		if m.volume.fs = left; len(s.inspect(m, dir).Members) > 0 { // it had finished
+		m.volume.fs = left
+		if len(s.inspect(m, dir).Members) > 0 { // it had finished
 			break
 		}
 	}

@@ -95,7 +95,8 @@ func (p *Plan) Live(steps []int, to Recorder) Result {
 	go func() { // a failure ends this goroutine
 		defer close(done)
 		for i, step := range p.steps {
-			if s.position.Store(int64(i)); steps == nil || slices.Contains(steps, i) || step.kind == firstDeploy {
+			s.position.Store(int64(i))
+			if steps == nil || slices.Contains(steps, i) || step.kind == firstDeploy {
 				s.take(i, step)
 			}
 		}
@@ -152,7 +153,8 @@ func (s *site) tearDown() {
 // fail records a failure, unless there has been one. The steps end at their next tick.
 func (s *site) fail(kind, format string, args ...any) {
 	f := failed(kind, format, args...)
-	if f.Step = int(s.position.Load()); s.failure.CompareAndSwap(nil, f) {
+	f.Step = int(s.position.Load())
+	if s.failure.CompareAndSwap(nil, f) {
 		s.Recorder.Note("%s", kind)
 	}
 }
@@ -176,7 +178,8 @@ func (s *site) later(d time.Duration, do func()) {
 
 // tick lets d pass, and then does the orchestrator's work.
 func (s *site) tick(d time.Duration) {
-	if time.Sleep(d); s.failure.Load() != nil {
+	time.Sleep(d)
+	if s.failure.Load() != nil {
 		runtime.Goexit()
 	}
 	s.observe()
@@ -211,7 +214,8 @@ func (s *site) wait(d time.Duration) {
 func (s *site) await(what string, done func() bool) {
 	for began := time.Now(); ; {
 		quiet := min(time.Since(began), -s.faultsEnd.left())
-		if s.tick(150*ms + max(quiet, 0)/50); done() {
+		s.tick(150*ms + max(quiet, 0)/50)
+		if done() {
 			return
 		}
 		if s.callPerson(quiet) {
@@ -236,7 +240,8 @@ func (s *site) settle() {
 	s.await("health", func() bool {
 		return s.healthy() && !slices.ContainsFunc(s.machines, func(m *machine) bool { return !m.ready() }) && s.audit()
 	})
-	if s.branched = false; time.Since(began) > second {
+	s.branched = false
+	if time.Since(began) > second {
 		s.Note("all are healthy")
 	}
 	if time.Since(s.verified) > 2*second {

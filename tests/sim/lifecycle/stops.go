@@ -100,7 +100,8 @@ func (s *site) destroyAll() {
 	s.Note("all disks are destroyed")
 	s.faultsEnd.extend(0)
 	for _, m := range s.machines {
-		if m.held = true; m.process != nil {
+		m.held = true
+		if m.process != nil {
 			m.process.end(unplugged, nil)
 			<-m.process.saved // a trap may have been faster
 		}
@@ -164,7 +165,8 @@ func (s *site) overlap() {
 		s.stop(s.anySignal(), 0, next)
 		s.resume(100 * ms)
 	}
-	if pause(); s.dice.percent(50) { // a late request
+	pause()
+	if s.dice.percent(50) { // a late request
 		s.ledger.write(old.process, s.dice, 0)
 		pause()
 	}

@@ -132,7 +132,8 @@ func (s *soak) seed(seed uint64) {
 	defer s.mu.Unlock()
 	s.seeds++
 	s.sum.Add(coverage)
-	if s.spent += time.Since(began); chosen == sim.ProfileLifecycle {
+	s.spent += time.Since(began)
+	if chosen == sim.ProfileLifecycle {
 		s.spentOnLives += time.Since(began)
 	}
 	if err == nil {
