@@ -85,7 +85,6 @@ func TestNoCallBypassesAuthorize(t *testing.T) {
 	calls["Scrub"] = unary(cluster.Scrub, &replkvv1.ScrubRequest{})
 	calls["AcceptData"] = unary(cluster.AcceptData, &replkvv1.AcceptDataRequest{})
 	kvs := replkvv1.NewKVClient(conn)
-	calls["KV.Compact"] = func(ctx context.Context) error { return compactByMethod(ctx, conn, 1) }
 	calls["empty Txn"] = unary(kvs.Txn, &replkvv1.TxnRequest{})
 	calls["empty nested Txn"] = unary(kvs.Txn, &replkvv1.TxnRequest{Then: []*replkvv1.Operation{{Operation: &replkvv1.Operation_Txn{Txn: &replkvv1.TxnRequest{}}}}})
 	calls["Write of an invalid operation"] = unary(kvs.Write, &replkvv1.WriteRequest{Session: session.GetSession(), Seq: 2, Operations: []*replkvv1.WriteOperation{{}}})
@@ -132,7 +131,6 @@ func everyWrite() []*replkvv1.WriteOperation {
 		{Operation: &replkvv1.WriteOperation_Grant{Grant: &replkvv1.GrantRequest{Id: 8, TtlMs: 60_000}}},
 		{Operation: &replkvv1.WriteOperation_Revoke{Revoke: &replkvv1.RevokeRequest{Id: 7}}},
 		{Operation: &replkvv1.WriteOperation_Recreate{Recreate: &replkvv1.RecreateRequest{Id: 9, TtlMs: 60_000, RemainingMs: 30_000}}},
-		compactOperation(1),
 	}
 }
 

@@ -75,7 +75,6 @@ var methods = map[protoreflect.FullName]struct {
 	"replkv.v1.KV.Txn":         {`{"otherwise": [{"txn": {"then": [{"put": {"key": KEY}}]}}]}`, writers},
 	"replkv.v1.KV.OpenSession": {`{}`, keyless},
 	"replkv.v1.KV.Write":       {`{"session": SESSION, "seq": 1, "operations": [{"set": {"key": KEY}}]}`, writers},
-	"replkv.v1.KV.Compact":     {`{"revision": 9000000000}`, admins},
 
 	"replkv.v1.TextKV.Get":    {`{"key": "billing/k"}`, readers},
 	"replkv.v1.TextKV.Set":    {`{"key": "billing/k"}`, writers},

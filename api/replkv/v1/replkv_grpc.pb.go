@@ -45,7 +45,6 @@ const (
 	KV_Revision_FullMethodName    = "/replkv.v1.KV/Revision"
 	KV_OpenSession_FullMethodName = "/replkv.v1.KV/OpenSession"
 	KV_Write_FullMethodName       = "/replkv.v1.KV/Write"
-	KV_Compact_FullMethodName     = "/replkv.v1.KV/Compact"
 )
 
 // KVClient is the client API for KV service.
@@ -95,10 +94,6 @@ type KVClient interface {
 	// fails, the others are still executed. The same batch may be sent again, to any
 	// member. It is executed only once, and a retry returns the same results.
 	Write(ctx context.Context, in *WriteRequest, opts ...grpc.CallOption) (*WriteResponse, error)
-	// Deprecated: Do not use.
-	// Compact is Cluster.Compact under its first name. Only a server that also has the
-	// Cluster service executes it, and only for callers that may use that service.
-	Compact(ctx context.Context, in *CompactRequest, opts ...grpc.CallOption) (*CompactResponse, error)
 }
 
 type kVClient struct {
@@ -257,17 +252,6 @@ func (c *kVClient) Write(ctx context.Context, in *WriteRequest, opts ...grpc.Cal
 	return out, nil
 }
 
-// Deprecated: Do not use.
-func (c *kVClient) Compact(ctx context.Context, in *CompactRequest, opts ...grpc.CallOption) (*CompactResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(CompactResponse)
-	err := c.cc.Invoke(ctx, KV_Compact_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
 // KVServer is the server API for KV service.
 // All implementations must embed UnimplementedKVServer
 // for forward compatibility.
@@ -315,10 +299,6 @@ type KVServer interface {
 	// fails, the others are still executed. The same batch may be sent again, to any
 	// member. It is executed only once, and a retry returns the same results.
 	Write(context.Context, *WriteRequest) (*WriteResponse, error)
-	// Deprecated: Do not use.
-	// Compact is Cluster.Compact under its first name. Only a server that also has the
-	// Cluster service executes it, and only for callers that may use that service.
-	Compact(context.Context, *CompactRequest) (*CompactResponse, error)
 	mustEmbedUnimplementedKVServer()
 }
 
@@ -367,9 +347,6 @@ func (UnimplementedKVServer) OpenSession(context.Context, *OpenSessionRequest) (
 }
 func (UnimplementedKVServer) Write(context.Context, *WriteRequest) (*WriteResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Write not implemented")
-}
-func (UnimplementedKVServer) Compact(context.Context, *CompactRequest) (*CompactResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method Compact not implemented")
 }
 func (UnimplementedKVServer) mustEmbedUnimplementedKVServer() {}
 func (UnimplementedKVServer) testEmbeddedByValue()            {}
@@ -612,24 +589,6 @@ func _KV_Write_Handler(srv interface{}, ctx context.Context, dec func(interface{
 	return interceptor(ctx, in, info, handler)
 }
 
-func _KV_Compact_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(CompactRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(KVServer).Compact(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: KV_Compact_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(KVServer).Compact(ctx, req.(*CompactRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
 // KV_ServiceDesc is the grpc.ServiceDesc for KV service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -680,10 +639,6 @@ var KV_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Write",
 			Handler:    _KV_Write_Handler,
-		},
-		{
-			MethodName: "Compact",
-			Handler:    _KV_Compact_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

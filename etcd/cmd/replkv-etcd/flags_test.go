@@ -30,7 +30,7 @@ func TestEveryFlagOfEtcd(t *testing.T) {
 	}
 	standsAlone := func(name string) bool { // a flag that needs a value takes the next argument
 		var o options
-		return o.flags(io.Discard).Parse(completeSwitches([]string{"--" + name, "--version"})) == nil && o.version
+		return o.flags(io.Discard).Parse([]string{"--" + name, "--version"}) == nil && o.version
 	}
 	ours := new(options).flags(io.Discard)
 	theirs.VisitAll(func(f *flag.Flag) {
@@ -135,7 +135,7 @@ peer-transport-security:
 
 func TestIgnoredSettingsAreLoggedOnce(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "log")
-	o, rest, err := parse(strings.Fields("--pre-vote --snapshot-count=1 --strict-reconfig-check false --snapshot-count 2 --experimental-corrupt-check-time=1h "+
+	o, rest, err := parse(strings.Fields("--pre-vote --snapshot-count=1 --strict-reconfig-check=false --snapshot-count 2 --experimental-corrupt-check-time=1h "+
 		"--experimental-watch-progress-notify-interval=5s --discovery-password=secret --log-format=json --log-outputs=stdout,"+file),
 		envOf("ETCD_ENABLE_V2=true", "ETCD_VERSION=3.5.9", "ETCD_PORT=tcp://10.0.0.1:2379"), io.Discard)
 	if err != nil || len(rest) > 0 || o.version || o.etcd.ProgressInterval != 5*time.Second {

@@ -27,7 +27,7 @@ var (
 		raft-read-timeout raft-write-timeout snapshot-catchup-entries snapshot-count v2-deprecation wal-dir
 		warning-apply-duration warning-unary-request-duration`)
 	ignoredSwitches = strings.Fields(`
-		discovery-insecure-skip-tls-verify discovery-insecure-transport enable-distributed-tracing enable-v2
+		pre-vote strict-reconfig-check discovery-insecure-skip-tls-verify discovery-insecure-transport enable-distributed-tracing enable-v2
 		experimental-compact-hash-check-enabled experimental-enable-lease-checkpoint experimental-enable-lease-checkpoint-persist
 		experimental-initial-corrupt-check experimental-stop-grpc-service-on-defrag experimental-txn-mode-write-with-shared-buffer
 		initial-election-tick-advance memory-mlock peer-skip-client-san-verification
@@ -57,7 +57,7 @@ func (o *options) otherFlags(f *flag.FlagSet) {
 			return nil
 		}
 	}
-	for _, name := range slices.Concat(ignoredValues, valuedSwitches) {
+	for _, name := range ignoredValues {
 		f.Func(name, noEffect, ignore(name))
 	}
 	for _, name := range ignoredSwitches {
@@ -80,22 +80,6 @@ func (o *options) otherFlags(f *flag.FlagSet) {
 	for _, name := range onceExperimental {
 		f.Var(f.Lookup(name).Value, "experimental-"+name, "the same as --"+name)
 	}
-}
-
-// valuedSwitches are ignored switches of etcd that take a value here, as in release 6bd86ab.
-var valuedSwitches = []string{"pre-vote", "strict-reconfig-check"}
-
-// completeSwitches gives a value to those of valuedSwitches that have none, so that etcd's form
-// works, too.
-func completeSwitches(args []string) []string {
-	out := slices.Clone(args)
-	for i, arg := range args {
-		name := strings.TrimLeft(arg, "-")
-		if name != arg && slices.Contains(valuedSwitches, name) && (i+1 == len(args) || strings.HasPrefix(args[i+1], "-")) {
-			out[i] += "=true"
-		}
-	}
-	return out
 }
 
 // consequences explains the ignored settings whose absence a user would notice.

@@ -40,7 +40,6 @@ type RemoteWrite struct {
 	Lease     kv.LeaseID    // for Grant, Recreate and Revoke
 	TTL       time.Duration // for Grant and Recreate
 	Remaining time.Duration // for Recreate
-	Revision  kv.Revision   // for Compact
 	// Refused is set if the write is invalid. The write still keeps its place in the batch, so that a
 	// retry on another member returns the same results.
 	Refused error

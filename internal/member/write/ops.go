@@ -94,8 +94,6 @@ func (l Limits) remote(x *session.RemoteWrite) (command.Op, error) {
 		return Recreate(x.Lease, x.TTL, x.Remaining), nil
 	case command.Revoke:
 		return command.Op{Kind: command.Revoke, Lease: uint64(x.Lease)}, nil
-	case command.Compact:
-		return command.Op{Kind: command.Compact, Revision: uint64(x.Revision)}, nil
 	}
 	return command.Op{}, fmt.Errorf("%w: clients cannot send the operation %v", kv.ErrInvalidArgument, x.Kind)
 }

@@ -377,8 +377,6 @@ func (a *authorized) mayWrite(ctx context.Context, w *session.RemoteWrite) error
 		return a.may(ctx, kv.AccessWrite, w.Name())
 	case w.Kind == command.Revoke:
 		return nil // decide uses leaseAnswers for these
-	case w.Kind == command.Compact:
-		return nil // decideCompacts has asked the Authorize of the Cluster service
 	}
 	return a.may(ctx, kv.AccessAdmin, w.Name())
 }

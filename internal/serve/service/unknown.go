@@ -48,9 +48,6 @@ func knownFields(m proto.Message) error {
 			return knownFields(op.Recreate)
 		case *replkvv1.WriteOperation_Revoke:
 			return knownFields(op.Revoke)
-		case *replkvv1.WriteOperation_Compact:
-			//lint:ignore SA1019 clients may still send it
-			return knownFields(op.Compact)
 		}
 	case *replkvv1.Operation:
 		switch op := m.GetOperation().(type) {

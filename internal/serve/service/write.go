@@ -28,7 +28,6 @@ func (s *kvServer) Write(ctx context.Context, req *replkvv1.WriteRequest) (*repl
 	if err != nil {
 		return nil, notDone("Write", err)
 	}
-	s.decideCompacts(ctx, b.Writes)
 	done, err := s.b.Write(ctx, b)
 	if err != nil {
 		return nil, writeError("Write", err)

@@ -33,10 +33,6 @@ func writeOf(m *replkvv1.WriteOperation) (w session.RemoteWrite) {
 		w = recreateOf(op.Recreate)
 	case *replkvv1.WriteOperation_Revoke:
 		w = revokeOf(op.Revoke)
-	case *replkvv1.WriteOperation_Compact:
-		//lint:ignore SA1019 clients may still send it
-		rev := op.Compact.GetRevision()
-		w = session.RemoteWrite{Kind: command.Compact, Revision: kv.Revision(rev), Refused: compactRevision(rev)}
 	default:
 		w.Refused = invalid("no operation")
 	}

@@ -154,8 +154,6 @@ func (f *Fake) write(ctx context.Context, w *session.RemoteWrite) (r session.Rem
 		_, r.Err = f.Grant(ctx, w.TTL, kv.WithLeaseID(w.Lease))
 	case w.Kind == command.Revoke:
 		r.Err = f.Revoke(ctx, w.Lease)
-	case w.Kind == command.Compact:
-		r.Err = f.Compact(ctx, w.Revision)
 	default:
 		var opts []kv.DeleteOption
 		if w.Delete.Conditional {
