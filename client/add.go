@@ -3,9 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"strings"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/kv"
@@ -25,16 +22,5 @@ func (c *Client) Add(ctx context.Context, key string, delta int64, opts ...kv.Se
 	}
 	res, err := c.write(ctx, "Add", &replkvv1.WriteOperation{Operation: &replkvv1.WriteOperation_Add{Add: &replkvv1.AddRequest{
 		Key: []byte(key), Delta: delta, Lease: int64(o.Lease), TtlMs: ttlToProto(o.TTL)}}})
-	return res.GetSum(), explainUnknown(err)
-}
-
-// explainUnknown turns the answer of a member of format 1 to an operation that it does not know
-// into kv.ErrUpgradeNeeded. Such a member reports "no operation", and this package never sends an
-// empty operation.
-func explainUnknown(err error) error {
-	e, ok := errors.AsType[*kv.Error](err)
-	if ok && errors.Is(err, kv.ErrInvalidArgument) && strings.HasSuffix(e.Err.Error(), "invalid argument: no operation") {
-		e.Err = fmt.Errorf("%w: the member runs a release that cannot add", kv.ErrUpgradeNeeded)
-	}
-	return err
+	return res.GetSum(), err
 }

@@ -22,10 +22,8 @@ func (c *Client) Backup(ctx context.Context, w io.Writer, opts ...kv.ReadOption)
 	s := newStream[replkvv1.BackupResponse](ctx, c, "Backup")
 	defer s.close()
 	written := int64(0)
-	err := c.withReadOptions(ctx, readOptions(opts), func(read *replkvv1.ReadOptions) error {
-		return s.open(func(ctx context.Context, rpc services) (grpc.ServerStreamingClient[replkvv1.BackupResponse], error) {
-			return rpc.Backup(ctx, &replkvv1.BackupRequest{Read: read})
-		})
+	err := s.open(func(ctx context.Context, rpc services) (grpc.ServerStreamingClient[replkvv1.BackupResponse], error) {
+		return rpc.Backup(ctx, &replkvv1.BackupRequest{Read: readToProto(readOptions(opts))})
 	})
 	for ; err == nil && s.msg != nil; err = s.next() {
 		n, werr := w.Write(s.msg.GetData())

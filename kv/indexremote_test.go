@@ -5,14 +5,10 @@ import (
 	"errors"
 	"iter"
 	"slices"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/grpc"
-
-	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/replkvtest"
@@ -71,41 +67,6 @@ func TestRemoteFindReadsOneRevision(t *testing.T) {
 		if _, err := table.Lookup(t.Context(), "email", "a", kv.AtRevision(at+1)); !errors.Is(err, kv.ErrFutureRevision) {
 			t.Errorf("a Lookup in the future returned %v, want ErrFutureRevision", err)
 		}
-	})
-}
-
-func TestFindFollowsTheReleaseOfItsMember(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		db := replkvtest.Open(t)
-		fillTeam(t, db, 0)
-		var old atomic.Bool // the member answers like one before v0.7.0
-		cfg := replkvtest.ClientConfig(db)
-		cfg.DialOptions = append(cfg.DialOptions, grpc.WithChainUnaryInterceptor(
-			func(ctx context.Context, method string, req, res any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-				if many, ok := req.(*replkvv1.GetManyRequest); ok && old.Load() {
-					req = &replkvv1.GetManyRequest{Keys: many.GetKeys()}
-				}
-				err := invoke(ctx, method, req, res, conn, opts...)
-				if rev, ok := res.(*replkvv1.RevisionResponse); ok && old.Load() {
-					rev.GetManyHasRead = false
-				}
-				return err
-			}))
-		c, calls := countedClient(t, cfg)
-		find := func(member string, most int64, opts ...kv.ScanOption) {
-			calls.Store(0)
-			wantTeam(t, member, users(c, byTag).Find(t.Context(), "tag", team, opts...), 0, nil)
-			if n := calls.Load(); n > most {
-				t.Errorf("%s: Find took %d calls, want at most %d", member, n, most)
-			}
-		}
-		old.Store(true)
-		find("an old member", 10)
-		old.Store(false)
-		find("after an upgrade", 10, kv.Local())
-		old.Store(true)
-		find("directly after a rollback", 75)
-		find("after a rollback", 10)
 	})
 }
 

@@ -2,8 +2,6 @@ package transport
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"io"
 
 	"google.golang.org/grpc"
@@ -14,23 +12,14 @@ import (
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
-// errTooOld replaces UNIMPLEMENTED, which would otherwise count as an answer from the wrong server.
-var errTooOld = fmt.Errorf("%w: it runs a release that cannot compare or send its state", errors.ErrUnsupported)
-
-// Compare calls Config.Compare on a member. It returns errors.ErrUnsupported if that member has
-// none.
+// Compare calls Config.Compare on a member.
 //
 // Deprecated: only replkv itself needs it.
 func (t *Transport) Compare(ctx context.Context, id, addr string, req *peerpb.CompareRequest) (resp *peerpb.CompareResponse, err error) {
 	err = t.call(ctx, id, addr, laneControl, t.longRequest(ctx), func(ctx context.Context, cc *grpc.ClientConn) error {
-		if resp, err = peerpb.NewPeerClient(cc).Compare(ctx, req); status.Code(err) == codes.Unimplemented {
-			return errTooOld
-		}
+		resp, err = peerpb.NewPeerClient(cc).Compare(ctx, req)
 		return err
 	})
-	if err == errTooOld {
-		return nil, err
-	}
 	return resp, peerError(err)
 }
 

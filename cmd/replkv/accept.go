@@ -44,8 +44,6 @@ Exit code: 0 no dispute is open any more; 1 the running members differ, or could
 		switch text := status.Convert(err).Message(); {
 		case status.Code(err) == codes.PermissionDenied, status.Code(err) == codes.Unauthenticated:
 			return badUsage("%s: %s", members[i].GetAddress(), text)
-		case status.Code(err) == codes.Unimplemented:
-			return fmt.Errorf("the leader %s runs a release that cannot accept data: upgrade it first", cell(leader))
 		case err != nil:
 			return fmt.Errorf("member %s: %s", cell(leader), escaped(text))
 		case a.json:

@@ -149,8 +149,6 @@ func (a *app) scrub(ctx context.Context, c *connection, m *replkvv1.Member) (scr
 		return out, badUsage("%s: %s", m.GetAddress(), text)
 	case status.Code(err) == codes.DataLoss:
 		out.Result, out.Reason = scrubFound, text
-	case status.Code(err) == codes.Unimplemented:
-		out.Reason = "it runs a release that cannot scrub"
 	case err != nil:
 		out.Reason = reason(err).Text
 	case u.GetUnknown() != "":

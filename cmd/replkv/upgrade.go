@@ -22,9 +22,6 @@ be running, including the non-voters.`,
 		if err != nil {
 			return err
 		}
-		if res.GetNewestFormat() == 0 {
-			return fmt.Errorf("member %s runs a release that knows only format 1: restart all members with the new release first", cell(res.GetId()))
-		}
 		if err := db.Upgrade(ctx); err != nil {
 			return err
 		}

@@ -6,10 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
@@ -52,7 +50,6 @@ func decodeMessage(b []byte) (m message, err error) {
 // Register mounts the service for other members on the peer port's server.
 func (r *Roster) Register(s *grpc.Server) {
 	s.RegisterService(&grpc.ServiceDesc{ServiceName: service, Methods: []grpc.MethodDesc{{MethodName: "Exchange", Handler: r.handle}}}, nil)
-	pb.RegisterClusterServer(s, &ownEntry{roster: r})
 }
 
 func (r *Roster) handle(_ any, ctx context.Context, decode func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
@@ -97,24 +94,13 @@ func (r *Roster) answer(ctx context.Context, m message) (message, error) {
 	return message{From: r.self.ID, Entries: r.copy()}, err
 }
 
-// ownEntry serves releases without a roster, which ask each member for its own name and URLs.
-type ownEntry struct {
-	pb.UnimplementedClusterServer
-	roster *Roster
-}
-
-func (s *ownEntry) MemberList(context.Context, *pb.MemberListRequest) (*pb.MemberListResponse, error) {
-	return &pb.MemberListResponse{Members: []*pb.Member{s.roster.describe(replkv.Member{ID: s.roster.self.ID})}}, nil
-}
-
 func (r *Roster) copy() table {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return maps.Clone(r.Entries)
 }
 
-// ask sends a request to a member. A release without a roster answers with its own entry and
-// nothing else.
+// ask sends a request to a member.
 func (r *Roster) ask(ctx context.Context, to replkv.Member, request message) (response message, err error) {
 	conn, err := grpc.NewClient("passthrough:///member", grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithContextDialer(r.dialer(to.Addr)))
 	if err != nil {
@@ -126,30 +112,10 @@ func (r *Roster) ask(ctx context.Context, to replkv.Member, request message) (re
 		return response, err
 	}
 	var raw wrapperspb.BytesValue
-	switch err := conn.Invoke(ctx, "/"+service+"/Exchange", wrapperspb.Bytes(b), &raw); {
-	case status.Code(err) == codes.Unimplemented:
-		return r.askOldRelease(ctx, conn, to.ID)
-	case err != nil:
+	if err := conn.Invoke(ctx, "/"+service+"/Exchange", wrapperspb.Bytes(b), &raw); err != nil {
 		return response, err
 	}
 	return decodeMessage(raw.Value)
-}
-
-func (r *Roster) askOldRelease(ctx context.Context, conn *grpc.ClientConn, id string) (message, error) {
-	list, err := pb.NewClusterClient(conn).MemberList(ctx, &pb.MemberListRequest{})
-	if err != nil {
-		return message{}, err
-	}
-	if len(list.Members) != 1 {
-		return message{}, errors.New("unexpected response to MemberList")
-	}
-	m := list.Members[0]
-	about := r.copy()[id].About
-	if about.Name != m.Name || !slices.Equal(about.ClientURLs, m.ClientURLs) { // that member cannot raise the version itself
-		about = aboutPart{Version: about.Version + 1, Name: m.Name, ClientURLs: m.ClientURLs}
-	}
-	entries := table{id: {Peer: peerPart{URLs: m.PeerURLs}, About: about}}
-	return message{From: id, Entries: entries}, entries.check()
 }
 
 // exchange merges the roster with those of the other members.

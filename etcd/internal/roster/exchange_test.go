@@ -136,27 +136,6 @@ func (s oldRelease) MemberList(context.Context, *pb.MemberListRequest) (*pb.Memb
 	return &pb.MemberListResponse{Members: []*pb.Member{s.self}}, nil
 }
 
-func TestAddedMemberOfOldReleaseGetsItsName(t *testing.T) {
-	r, _ := founder(t)
-	l, urls := listen(t)
-	s := grpc.NewServer()
-	pb.RegisterClusterServer(s, oldRelease{self: &pb.Member{Name: "old", PeerURLs: urls.Texts(), ClientURLs: []string{"http://127.0.0.1:3"}}})
-	go s.Serve(l)
-	defer s.Stop()
-	added, err := r.Add(t.Context(), urls.Texts(), true)
-	if err != nil {
-		t.Fatal(err)
-	}
-	member := replkv.Member{ID: fmt.Sprintf("%016x", added.ID), Addr: urls[0].Addr()}
-	response, err := r.ask(t.Context(), member, message{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := r.merge(response.Entries); err != nil || r.describe(member).Name != "old" {
-		t.Errorf(`member after the merge = %v, %v, want the name "old"`, r.describe(member), err)
-	}
-}
-
 // A member is removed while it is down, and added again with the same URL and so the same ID. If it
 // starts with its old directory by mistake, it must still be able to join with an empty one.
 func TestOldDirectoryLeavesNewEntryAlone(t *testing.T) {

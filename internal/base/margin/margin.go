@@ -54,8 +54,6 @@ type Exchange interface {
 	// OwnRoom is sent with each request for a read index, and the leader passes it to HearOwnRoom.
 	OwnRoom() uint64
 	HearOwnRoom(id string, room uint64)
-	// HearConfirmedRoom receives the OwnRoom in an answer to Confirm.
-	HearConfirmedRoom(id string, room uint64)
 	// LeastRoom is sent with the leader's answers, and their receiver passes it to HearLeastRoom.
 	LeastRoom() uint64
 	HearLeastRoom(room uint64)

@@ -62,13 +62,11 @@ type LeaderReadinessReply struct {
 	Answered    bool
 	HasResult   bool   // the reply includes the leader's result of the function WhyNotReady
 	WhyNotReady string // the leader's reason why the member is not ready, or ""
-	SendsResult bool   // the leader runs a release that always includes that result while it leads
 }
 
 // WhyFollowerNotReady is WhyNotReady for a member that does not lead, and so must ask others. asked
-// describes the members that it has asked. fresh is true if it has joined so recently that a leader
-// of format 3, which sends no result, may not yet have promoted it to fill a missing vote.
-func WhyFollowerNotReady(w LeaderReadinessReply, asked Table, votes, fresh bool) string {
+// describes the members that it has asked.
+func WhyFollowerNotReady(w LeaderReadinessReply, asked Table, votes bool) string {
 	switch missing := UnavailableVoter(asked); {
 	case w.WhyNotReady != "":
 		return w.WhyNotReady
@@ -76,11 +74,8 @@ func WhyFollowerNotReady(w LeaderReadinessReply, asked Table, votes, fresh bool)
 		return "the leader does not answer"
 	case missing != "" && !votes:
 		return missing
-	case w.HasResult:
-	case w.SendsResult:
+	case !w.HasResult:
 		return "the leader is changing"
-	case !votes && fresh:
-		return "it has only just caught up"
 	}
 	return ""
 }

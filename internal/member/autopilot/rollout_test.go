@@ -3,27 +3,24 @@ package autopilot
 import "testing"
 
 func TestFollowerHolds(t *testing.T) {
-	judged, old := LeaderReadinessReply{Answered: true, HasResult: true, SendsResult: true}, LeaderReadinessReply{Answered: true}
+	judged := LeaderReadinessReply{Answered: true, HasResult: true}
 	oneGone := Table{{ID: "b", Voter: true, Gone: true}}
 	for _, c := range []struct {
-		word         LeaderReadinessReply
-		asked        Table
-		votes, fresh bool
-		want         string
+		word  LeaderReadinessReply
+		asked Table
+		votes bool
+		want  string
 	}{
-		{word: judged, fresh: true},
+		{word: judged},
 		{word: LeaderReadinessReply{Answered: true, HasResult: true, WhyNotReady: "why"}, asked: oneGone, want: "why"},
-		{word: LeaderReadinessReply{SendsResult: true}, votes: true, want: "the leader does not answer"},
+		{word: LeaderReadinessReply{}, votes: true, want: "the leader does not answer"},
 		{word: judged, asked: oneGone, want: "the voter b does not answer"},
 		{word: judged, asked: oneGone, votes: true},
-		{word: LeaderReadinessReply{Answered: true, SendsResult: true}, votes: true, want: "the leader is changing"},
-		{word: old, fresh: true, want: "it has only just caught up"},
-		{word: old, fresh: true, votes: true},
-		{word: old},
+		{word: LeaderReadinessReply{Answered: true}, votes: true, want: "the leader is changing"},
 	} {
-		if got := WhyFollowerNotReady(c.word, c.asked, c.votes, c.fresh); got != c.want {
-			t.Errorf("WhyFollowerNotReady(%+v, %+v, %v, %v) = %q, want %q",
-				c.word, c.asked, c.votes, c.fresh, got, c.want)
+		if got := WhyFollowerNotReady(c.word, c.asked, c.votes); got != c.want {
+			t.Errorf("WhyFollowerNotReady(%+v, %+v, %v) = %q, want %q",
+				c.word, c.asked, c.votes, got, c.want)
 		}
 	}
 }

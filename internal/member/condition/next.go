@@ -12,15 +12,12 @@ type Peer struct {
 	kv.Member
 	Condition       // zero if Err is set
 	Err       error // why the member has not reported its condition
-	// Old is true for a member of a format 1 release. It counts as well, but can neither compare
-	// nor send its state.
-	Old bool
 	// Ready is known only to the leader. It is true if the member has caught up, so that it could
 	// lead at once.
 	Ready bool
 }
 
-func (p *Peer) sends() bool { return p.Err == nil && !p.Old && p.Grade.MaySend() }
+func (p *Peer) sends() bool { return p.Err == nil && p.Grade.MaySend() }
 
 // Situation is all that a member's next step depends on.
 type Situation struct {

@@ -18,7 +18,6 @@ func TestNext(t *testing.T) {
 	well := peer("well", func(*Peer) {})
 	behind := peer("behind", func(p *Peer) { p.Ready = false })
 	nonvoter := peer("nonvoter", func(p *Peer) { p.Nonvoter = true })
-	old := peer("old", func(p *Peer) { p.Old = true })
 	fetching := peer("fetching", func(p *Peer) { p.Grade, p.Fetching = Unusable, true })
 	disputing := peer("disputing", func(p *Peer) { p.Dispute = errFault })
 	for name, c := range map[string]struct {
@@ -28,13 +27,10 @@ func TestNext(t *testing.T) {
 		first string
 	}{
 		"no handover to a member that is behind": {DiskFull, Situation{Leads: true, Peers: []Peer{behind, nonvoter}}, Nothing, ""},
-		"an old release can lead":                {DiskFull, Situation{Leads: true, Peers: []Peer{behind, old}}, HandOver, "old"},
-		"an old release cannot send":             {Unusable, Situation{Peers: []Peer{old}}, AwaitSource, ""},
 		"a non-voter can send":                   {Unusable, Situation{Peers: []Peer{nonvoter}}, Fetch, "nonvoter"},
 		"the leader sends last":                  {Unusable, Situation{Leader: "well", Peers: []Peer{disputing, well, behind}}, Fetch, "behind"},
 		"one repair at a time":                   {Unusable, Situation{Peers: []Peer{well, fetching}}, AwaitTurn, ""},
 		"the majority has left":                  {Outvoted, Situation{Trusted: []string{"gone"}, Peers: []Peer{well}}, Fetch, "well"},
-		"the majority cannot send":               {Outvoted, Situation{Trusted: []string{"old"}, Peers: []Peer{well, old}}, AwaitSource, ""},
 		"a single store that can be read":        {ReadOnly, Situation{Leads: true}, AwaitSource, ""},
 		"a single store that cannot":             {Unusable, Situation{Leads: true}, Stop, ""},
 	} {
@@ -65,15 +61,12 @@ func TestKeepingAmongTwo(t *testing.T) {
 	}
 }
 
-// TestWire checks that a condition survives the protocol, and what remains of it for v0.1.0.
+// TestWire checks that a condition survives the protocol.
 func TestWire(t *testing.T) {
-	for grade, old := range map[Grade]Grade{Flawed: Well, DiskFull: Well, Damaged: Damaged, Unusable: Damaged, Outvoted: Damaged} {
+	for _, grade := range []Grade{Flawed, DiskFull, Damaged, Unusable, Outvoted} {
 		c, resp := Condition{Grade: grade, Why: errFault, Sources: []string{"a"}, Fetching: true}, &peerpb.CompareResponse{}
 		if c.Encode(resp); !reflect.DeepEqual(Decode(resp), c) {
 			t.Errorf("%v became %+v", grade, Decode(resp))
-		}
-		if got := Decode(&peerpb.CompareResponse{Problem: resp.GetProblem(), Unfit: resp.GetUnfit()}); got.Grade != old {
-			t.Errorf("without its number, %v became %v, want %v", grade, got.Grade, old)
 		}
 	}
 	if g := Decode(&peerpb.CompareResponse{Grade: 1 << 8}).Grade; g.MayRead() || g.MaySend() || g.MayLead() {

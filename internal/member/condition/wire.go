@@ -8,7 +8,7 @@ import (
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
-// Encode adds c to a response. It also sets the fields that v0.1.0 reads instead of a grade.
+// Encode adds c to a response.
 func (c *Condition) Encode(resp *peerpb.CompareResponse) {
 	resp.Grade = uint32(c.Grade)
 	resp.Why = Text(c.Why)
@@ -16,7 +16,7 @@ func (c *Condition) Encode(resp *peerpb.CompareResponse) {
 	resp.Dispute = Text(c.Dispute)
 	resp.Repairing = c.Fetching
 	resp.Comparing = c.Comparing
-	resp.Unfit, resp.Problem = !c.Grade.MaySend(), resp.Dispute
+	resp.Problem = resp.Dispute
 	if c.Grade != DiskFull {
 		resp.Problem = cmp.Or(resp.Why, resp.Dispute)
 	}
@@ -41,17 +41,9 @@ func DecodeDispute(m *peerpb.Dispute) Dispute {
 
 // Decode returns the condition in a response.
 func Decode(resp *peerpb.CompareResponse) Condition {
-	c := Condition{Grade: Grade(min(resp.GetGrade(), 255)), Why: reason(resp.GetWhy()), Sources: resp.GetSources(), Dispute: reason(resp.GetDispute()),
+	return Condition{Grade: Grade(min(resp.GetGrade(), 255)), Why: reason(resp.GetWhy()), Sources: resp.GetSources(), Dispute: reason(resp.GetDispute()),
 		Recorded: DecodeDispute(resp.GetRecorded()), Comparing: resp.GetComparing(),
 		Fetching: resp.GetRepairing(), Stopping: resp.GetStopping(), AvoidsLeading: resp.GetAvoidsLeading(), Zone: Text(reason(resp.GetZone()))}
-	switch {
-	case c.Grade != 0:
-	case resp.GetUnfit():
-		c.Grade, c.Why = Damaged, reason(resp.GetProblem())
-	default:
-		c.Grade, c.Dispute = Well, reason(resp.GetProblem())
-	}
-	return c
 }
 
 // maxText limits a reason in a response.

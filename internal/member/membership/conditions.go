@@ -2,7 +2,6 @@ package membership
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -47,9 +46,6 @@ func (g *Group) Received(ctx context.Context, id string) ([]byte, error) {
 		defer cancel()
 		resp, err := g.Compare(ctx, m, &peerpb.CompareRequest{Subject: peerpb.Subject_SUBJECT_RECEIVED,
 			Sources: g.cfg.Dir.Sources(), Recorded: g.cfg.Dir.Dispute().Encode()})
-		if errors.Is(err, errors.ErrUnsupported) {
-			return nil, nil
-		}
 		return resp.GetReceived(), err
 	}
 	return nil, nil
@@ -69,7 +65,7 @@ func (g *Group) conditionOf(ctx context.Context, m kv.Member) condition.Peer {
 	defer cancel()
 	p := condition.Peer{Member: m}
 	resp, err := g.Compare(ctx, m, &peerpb.CompareRequest{Stopping: g.standing.get().Stopping})
-	if p.Old = errors.Is(err, errors.ErrUnsupported); err != nil && !p.Old {
+	if err != nil {
 		p.Err = err
 		return p
 	}

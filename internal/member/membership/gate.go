@@ -4,14 +4,11 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/replkv/replkv/internal/base/wait"
-	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/autopilot"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/datadir"
-	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport/peerpb"
 )
@@ -98,13 +95,13 @@ func (t *gate) holds(ctx context.Context) string {
 		return m.ID == g.cfg.ID || (m.ID != leader && (m.Nonvoter || !self.Nonvoter))
 	})
 	rows, answers := g.askRows(ctx, asked)
-	word := autopilot.LeaderReadinessReply{SendsResult: g.peers.Get(leader).Release.Format >= command.Format4}
+	var word autopilot.LeaderReadinessReply
 	if i := slices.IndexFunc(asked, func(m kv.Member) bool { return m.ID == leader }); i >= 0 {
 		word.Answered = answers[i] != nil
 		word.HasResult = answers[i].GetJudgesReadiness()
 		word.WhyNotReady = answers[i].GetHolds()
 	}
-	return autopilot.WhyFollowerNotReady(word, rows, !self.Nonvoter, time.Since(s.Registered) < g.allows(timeouts.OldLeader))
+	return autopilot.WhyFollowerNotReady(word, rows, !self.Nonvoter)
 }
 
 // succeeds reports whether this member may replace another replica.

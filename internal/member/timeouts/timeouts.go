@@ -56,7 +56,6 @@ const (
 	// that with up to twice the real lag, and a pause of one timeout is no fault.
 	MaxLag     Multiple = 2
 	Steady     Multiple = 2  // before a promotion: a member that keeps up only for a moment would stall commits
-	OldLeader  Multiple = 3  // Steady, and a round: a leader of format 3 has filled a vacancy by then
 	PassOn     Multiple = 2  // with AvoidLeading, between two transfers
 	PassOnBack Multiple = 30 // the same after an election: the followers may have had a reason to replace the other member
 )

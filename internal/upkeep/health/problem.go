@@ -27,8 +27,6 @@ const (
 	ProblemNoMajority ProblemKind = 7 // voters have yielded their votes, and the leader serves no calls until more members vote
 )
 
-// Releases before v0.4.0 send no kind, and look for these words in the text. So the words must
-// never change.
 const (
 	storesNothing = " stores no entries, because it waits for a repair and its disk is full"
 	fewStore      = "too few voters store entries"
@@ -38,26 +36,6 @@ const (
 
 func otherProblem(format string, args ...any) Problem {
 	return Problem{Kind: ProblemOther, Text: fmt.Sprintf(format, args...)}
-}
-
-// WithKind completes the problem of a leader that has sent only its text.
-func (p Problem) WithKind() Problem {
-	switch before, _, room := strings.Cut(p.Text, storesNothing); {
-	case p.Kind != 0 || p.Text == "":
-	case room:
-		_, p.Member, _ = strings.Cut(before, "member ")
-		p.Kind = ProblemNoRoom
-		if strings.HasPrefix(p.Text, fewStore) {
-			p.Kind = ProblemFewStore
-		}
-	case strings.HasPrefix(p.Text, fewVoters):
-		p.Kind = ProblemFewVoters
-	case strings.HasPrefix(p.Text, oneZone):
-		p.Kind = ProblemOneZone
-	default:
-		p.Kind = ProblemOther
-	}
-	return p
 }
 
 func (p Problem) aboutRoom() bool { return p.Kind == ProblemNoRoom || p.Kind == ProblemFewStore }

@@ -31,15 +31,12 @@ func TestProblems(t *testing.T) {
 		if f.Leader.Problem, _ = l.Report(); f.Leader.Problem != c.want {
 			t.Errorf("the leader reports %+v, want %+v", f.Leader.Problem, c.want)
 		}
-		if got := (Problem{Text: c.want.Text}).WithKind(); got != c.want {
-			t.Errorf("from the text alone: %+v, want %+v", got, c.want)
-		}
 		if c.want.Text == "" {
 			continue
 		}
 		judge := func() []any { v := Judge(f); return []any{v.State, v.Cause, v.Advice, TopicOf(v, f)} }
 		want := judge()
-		f.Leader.Problem = Problem{c.want.Kind, c.want.Member, "other words"}.WithKind()
+		f.Leader.Problem = Problem{c.want.Kind, c.want.Member, "other words"}
 		if got := judge(); !reflect.DeepEqual(got, want) {
 			t.Errorf("%+v in other words: %v, want %v", c.want, got, want)
 		}

@@ -150,8 +150,7 @@ func (s *Survey) seenFault(id string) Fault {
 	}
 	for _, res := range views {
 		for _, m := range res.GetMembers() {
-			// Older releases send only the error.
-			fault := cmp.Or(Fault(m.GetPeer().GetFault()), faultOf(dial.ParseReason(m.GetPeer().GetLastError()).Kind))
+			fault := Fault(m.GetPeer().GetFault())
 			if m.GetId() == id && fault.text() != "" {
 				return fault
 			}

@@ -190,9 +190,6 @@ func whyNot(action condition.Action, peers []condition.Peer) error {
 	}
 	err := errNoSource
 	for _, p := range peers {
-		if p.Old {
-			p.Err = errors.New("it runs a release that cannot send its state")
-		}
 		err = fmt.Errorf("%w; %s: %v", err, p.ID, cmp.Or(p.Err, p.Why, errors.New("it is not part of the majority")))
 	}
 	return err
