@@ -8,7 +8,7 @@ import (
 )
 
 // newest is the first version in CHANGELOG.md.
-const newest = "v0.10.0"
+const newest = "v0.11.0"
 
 const library = "github.com/replkv/replkv"
 
