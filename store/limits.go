@@ -56,9 +56,12 @@ const (
 	maxChangesCost = 2 << 20
 )
 
-// MaxLeases is the maximum number of leases. From format 4 on, Grant has room for a sixteenth more, and from format 5 on, keys
-// with a TTL do not count. A million leases that count take up 40 MB of memory on each member, and 75 MB on the leader.
+// MaxLeases is the maximum number of leases in an import. Below format 5, it also limits keys with a TTL.
 const MaxLeases = 1 << 20
+
+// MaxGrantedLeases is the maximum number of leases from Grant. A million of them take up 40 MB of memory
+// on each member, and 75 MB on the leader.
+const MaxGrantedLeases = MaxLeases + MaxLeases/16
 
 // MaxSessions is the maximum number of remote clients that have a session.
 const MaxSessions = 10_000

@@ -1,4 +1,4 @@
-// Package opkind has the one table of the kinds of operation. The format gate, the quota, the
+// Package opkind has the one table of the kinds of operation. Apply, the quota, the
 // limits on keys and values, the rules of a transaction and authorization all read it.
 // docs/internals/operations.md says how to add a kind.
 package opkind

@@ -58,7 +58,7 @@ func whyUncounted(c clock.State, replicated uint64, now time.Time) string {
 	case c.Restored:
 		return "the store was restored by hand, or from a chosen timeline, and the age of a backup does not count"
 	case c == clock.State{}:
-		return "WallClockTTL needs format 4; raise the format with DB.Upgrade or \"replkv upgrade\""
+		return "the data was written below format 4, which does not record when the store has stopped"
 	case c.Proposed == 0 || c.Proposed+maxSkew < replicated: // for example, it has started in 1970
 		return "the last leader's clock was behind that of an earlier entry; check the members' clocks"
 	case now.UnixMilli()+maxSkew < int64(c.Proposed):

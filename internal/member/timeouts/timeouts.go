@@ -46,7 +46,7 @@ const (
 	TwinProof       Multiple = 2  // the last answers of a process may arrive after its crash
 	ResolveNewcomer Multiple = 2  // two look-ups and greetings; less than JoinRequest
 	BeListed        Multiple = 30 // by default 30 s, for which name servers often keep an answer that lacks a new replica
-	Raise           Multiple = 2  // one request to each member, and a commit; less than Stuck, because /readyz waits for it
+	Raise           Multiple = 2  // one request to each member, and a commit
 )
 
 // Votes.

@@ -38,21 +38,11 @@ var _ Backend = (*authorized)(nil)
 // may returns an error unless the application allows the access.
 func (a *authorized) may(ctx context.Context, kind kv.AccessKind, op string, ranges ...kv.Range) error {
 	access := kv.Access{Kind: kind, Op: op, Ranges: ranges}
-	err := a.ask(ctx, access)
-	if undecided, ok := err.(Undecided); ok {
-		return refusal(op, undecided.Cause)
-	}
-	if err != nil {
+	if err := a.ask(ctx, access); err != nil {
 		return denied(ctx, a.log, access, err)
 	}
 	return nil
 }
-
-// Undecided is the error of an Authorize that cannot tell yet whether a write is allowed. The caller
-// gets the cause instead of ErrPermissionDenied, and may try again.
-type Undecided struct{ Cause error }
-
-func (u Undecided) Error() string { return u.Cause.Error() }
 
 // denied logs a refusal, and returns the error for the caller.
 func denied(ctx context.Context, log *audit.Log, a kv.Access, why error) error {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/archive"
-	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/upkeep/catalog"
 	"github.com/replkv/replkv/kv"
 )
@@ -65,14 +64,11 @@ type Report struct {
 
 // Report returns the archive's condition for the health check. It does not block.
 func (u *Uploader) Report() Report {
-	st, unproven := u.cfg.State.State(), u.decryption.hasUnverifiedKey(u.encryptionKey)
+	unproven := u.decryption.hasUnverifiedKey(u.encryptionKey)
 	_, _, leads := u.cfg.Node.Leader()
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	r := Report{Alarm: u.worstAlarm(), Exposed: u.unreliable, Superseded: supersededBy(u.successor),
-		// Until it has polled the archive, a newly joined member knows only that its data was
-		// restored at some time.
-		Withholds: u.awaitsFirstBase || (!u.polled && st.Format() < command.Format4 && st.Revision > command.FoundingGap)}
+	r := Report{Alarm: u.worstAlarm(), Exposed: u.unreliable, Superseded: supersededBy(u.successor), Withholds: u.awaitsFirstBase}
 	if time.Now().Before(u.graceUntil) && !u.status.Uploading {
 		r.Exposed = nil
 	}

@@ -253,10 +253,7 @@ func (u *Uploader) uploadWithoutLeader(ctx context.Context) {
 
 // identityHashes returns the hashes by which an owner record identifies this cluster: those of the
 // directory IDs and of the history ID. It is empty until this member knows one of those IDs.
-//
-// Below format 4, each join needs a new owner record, because v0.2.0 looks only for directories.
-// Below format 3 there is no history ID, so a cluster whose members are all replaced during an
-// outage begins an unrelated timeline.
+// Records from below format 3 have no history ID, so members find those by their directories.
 func (u *Uploader) identityHashes() (out []string) {
 	for _, id := range u.cfg.DirectoryIDs() {
 		out = append(out, catalog.IdentityHash(id))

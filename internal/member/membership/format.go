@@ -1,0 +1,150 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/timeouts"
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/transport"
+	"github.com/replkv/replkv/transport/peerpb"
+)
+
+// This file raises a cluster to the served format (see command.ServedFormat). New clusters, old
+// directories, restores and recoveries all get it this way.
+//
+// Members refuse each peer that does not know the served format. So the leader asks no member before
+// it raises the format, and a member that is down delays nothing.
+//
+// The format rises through the log, and not when the directory is opened. Members and archives
+// must apply each entry by the rules under which it was written.
+
+// raising is this member's progress towards the served format.
+type raising struct {
+	done    chan struct{}         // closed once the cluster is known to have the format
+	refusal atomic.Pointer[error] // the leader's reason, if it has refused the latest request
+}
+
+// errNotRaised is why writes wait, unless the leader has given a reason.
+var errNotRaised = errors.New("the leader has not raised the format yet")
+
+// Format returns the cluster's format according to this member's applied state.
+func (g *Group) Format() kv.Format { return g.cfg.Dir.State.State().Format() }
+
+// checkRelease refuses a member that does not know the cluster's format, or the served one.
+func (g *Group) checkRelease(id string, r transport.Release) error {
+	if format := max(g.Format(), g.cfg.ServedFormat); r.Format < format {
+		return fmt.Errorf("%w: the cluster needs format %d, which %s does not know; run a newer release there", kv.ErrFormatTooNew, format, id)
+	}
+	return nil
+}
+
+// CheckFormat returns nil if a write from now on is applied in the served format or a later one.
+// The error matches kv.ErrUpgradeNeeded if the leader has refused to raise the format.
+func (g *Group) CheckFormat() error {
+	select {
+	case <-g.raising.done: // this member may still be catching up
+		return nil
+	default:
+	}
+	if g.Format() >= g.cfg.ServedFormat {
+		return nil
+	}
+	if refusal := g.raising.refusal.Load(); refusal != nil {
+		return *refusal
+	}
+	return errNotRaised
+}
+
+// AwaitFormat waits while CheckFormat fails, until ctx or limit is done.
+func (g *Group) AwaitFormat(ctx, limit context.Context) error {
+	select {
+	case <-g.raising.done:
+	case <-ctx.Done():
+	case <-limit.Done():
+	}
+	err := g.CheckFormat()
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w (%w)", g.cfg.Node.Ended(ctx, limit), err)
+}
+
+// Unfinished reports whether the cluster has yet to reach the served format, or to name its history.
+func (g *Group) Unfinished() bool { return g.Format() < g.cfg.ServedFormat || g.lacksLineage() }
+
+// finishByItself asks each leader to raise the format and to name the history, until one has done so.
+// Followers ask too, because a leader of the previous release serves an older format.
+func (g *Group) finishByItself() {
+	for g.Unfinished() {
+		leadership := g.cfg.Node.Leadership()
+		if leader, _, _ := g.cfg.Node.Leader(); leader != "" && g.askToFinish() == nil {
+			break
+		}
+		wait.Pause(g.cfg.Ctx, leadership.Done(), g.takes(timeouts.Round))
+		if g.cfg.Ctx.Err() != nil {
+			return
+		}
+	}
+	close(g.raising.done)
+}
+
+// askToFinish makes one request. A leader of the previous release refuses it while a member is down,
+// which would stall a rolling upgrade. A voter then asks for the leadership, to raise the format itself.
+func (g *Group) askToFinish() error {
+	ask := func(req *peerpb.ChangeRequest) error {
+		ctx, cancel := context.WithTimeout(g.cfg.Ctx, g.allows(timeouts.Raise)+time.Second)
+		defer cancel()
+		_, err := g.Ask(ctx, req)
+		if err != nil {
+			g.cfg.Logger.Debug("the format cannot be raised yet", "request", req.GetKind(), "error", err)
+		}
+		return err
+	}
+	err := ask(upgradeRequest(g.cfg.ServedFormat))
+	if !errors.Is(err, kv.ErrUnsafeChange) {
+		g.raising.refusal.Store(nil)
+		return err
+	}
+	refusal := fmt.Errorf("%w to format %d, but the leader runs an older release, and refuses: %v", kv.ErrUpgradeNeeded, g.cfg.ServedFormat, withoutOutcome(err))
+	g.raising.refusal.Store(&refusal)
+	if self, in := (kv.Membership{Members: g.Members()}).Find(g.cfg.ID); in && !self.Nonvoter {
+		ask(&peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_TRANSFER, Id: g.cfg.ID})
+	}
+	return err
+}
+
+// finish raises the cluster to the served format, and names its history, if either is due. It precedes
+// each change that adds or removes a member, because older formats lack some of their commands.
+func (m *members) finish(ctx context.Context, table kv.Membership) error {
+	if err := m.raise(ctx, table, m.g.cfg.ServedFormat); err != nil {
+		return err
+	}
+	return m.name(ctx)
+}
+
+// raise commits a format that all members in table know.
+func (m *members) raise(ctx context.Context, table kv.Membership, format kv.Format) error {
+	if m.g.Format() >= format {
+		return nil
+	}
+	level := slog.LevelInfo
+	if m.g.cfg.Dir.State.State().Revision <= 1 { // a new cluster has no older release to go back to
+		level = slog.LevelDebug
+	}
+	a := m.g.cfg.Node.Submit(ctx, command.Alone(&command.Op{Kind: command.Raise, Format: format, ConfigIndex: table.Index}))
+	if a.Err != nil {
+		return a.Err
+	}
+	if a.Result.Ops[0].Status != command.OK {
+		return notYet{"the members have changed"}
+	}
+	m.g.cfg.Logger.Log(ctx, level, "format raised; releases that do not know it cannot use this cluster or its data", "format", format)
+	return nil
+}
