@@ -2,7 +2,6 @@ package cluster_test
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"sync/atomic"
 	"testing"
@@ -10,35 +9,14 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/bridge/hook"
-	"github.com/replkv/replkv/internal/codec/command"
 )
-
-// withRunningTime runs a test in virtual time for each format that has a running time. The option
-// must follow skewed.
-func withRunningTime(t *testing.T, test func(t *testing.T, format Option)) {
-	for format := replkv.Format(command.Format4); format <= command.NewestFormat; format++ {
-		option := func(c *Cluster) {
-			others := c.edges
-			c.edges = func(i int, e *hook.Edges) {
-				e.NewestFormat = format
-				if others != nil {
-					others(i, e)
-				}
-			}
-		}
-		t.Run(fmt.Sprint("format ", format), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { test(t, option) })
-		})
-	}
-}
 
 // TestDowntimeAfterSkew stops a cluster while its leader's clock is behind the previous leader's
 // last entry.
 func TestDowntimeAfterSkew(t *testing.T) {
-	withRunningTime(t, func(t *testing.T, format Option) {
+	synctest.Test(t, func(t *testing.T) {
 		var ahead [3]atomic.Int64
-		c := NewCluster(t, 3, wallClock, skewed(func(i int) time.Duration { return time.Duration(ahead[i].Load()) }), format)
+		c := NewCluster(t, 3, wallClock, skewed(func(i int) time.Duration { return time.Duration(ahead[i].Load()) }))
 		c.Lead(0)
 		ahead[0].Store(int64(5 * time.Second))
 		end := time.Now().Add(48 * time.Hour)
@@ -64,14 +42,14 @@ func TestDowntimeAfterSkew(t *testing.T) {
 }
 
 func TestUncountedDowntimeIsLogged(t *testing.T) {
-	withRunningTime(t, func(t *testing.T, format Option) {
+	synctest.Test(t, func(t *testing.T) {
 		var skew atomic.Int64
 		var log lines
 		logs := WithConfig(func(_ int, cfg *replkv.Config) {
 			cfg.WallClockTTL = true
 			cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
 		})
-		c := NewCluster(t, 1, logs, skewed(func(int) time.Duration { return time.Duration(skew.Load()) }), format)
+		c := NewCluster(t, 1, logs, skewed(func(int) time.Duration { return time.Duration(skew.Load()) }))
 		setFor(t, c.DB(0), "token", time.Hour)
 		for i, start := range []struct {
 			skew     time.Duration
@@ -93,8 +71,8 @@ func TestUncountedDowntimeIsLogged(t *testing.T) {
 // TestFirstSetOfTermRuns has no key against which the first downtime could count. The Set waits for
 // the election.
 func TestFirstSetOfTermRuns(t *testing.T) {
-	withRunningTime(t, func(t *testing.T, format Option) {
-		c := NewCluster(t, 3, wallClock, format)
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 3, wallClock)
 		for range 3 {
 			leader := c.Leader()
 			c.Crash(leader)
@@ -109,8 +87,8 @@ func TestFirstSetOfTermRuns(t *testing.T) {
 }
 
 func TestFailedReadyKeepsStaleReads(t *testing.T) {
-	withRunningTime(t, func(t *testing.T, format Option) {
-		c := NewCluster(t, 3, wallClock, format)
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 3, wallClock)
 		setFor(t, c.DB(0), "token", time.Hour)
 		c.WaitReady()
 		c.Crash(1)

@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/replkv/replkv"
@@ -15,8 +16,8 @@ import (
 // TestLateExpiryDegrades lets many keys end together, while each entry takes seconds to commit.
 func TestLateExpiryDegrades(t *testing.T) {
 	sweep.Heavy(t)
-	withRunningTime(t, func(t *testing.T, format Option) {
-		c := NewCluster(t, 3, patient(30*time.Second), format)
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 3, patient(30*time.Second))
 		c.Lead(0)
 		for i := range 16 {
 			var txn replkv.Txn

@@ -12,7 +12,7 @@ import (
 // TestExpiryRecoversFromALongStall has a key that becomes due long after the Set of another one has
 // stalled.
 func TestExpiryRecoversFromALongStall(t *testing.T) {
-	inFormats(t, []replkv.Format{4, 5}, func(t *testing.T, s *expiringStore) {
+	withExpiringStore(t, func(t *testing.T, s *expiringStore) {
 		const ttl = 10 * time.Minute
 		usual := s.config
 		s.config = func(i int, cfg *replkv.Config) {

@@ -45,13 +45,16 @@ func TestCredentialCannotRevokeALeaseDuringItsImport(t *testing.T) {
 	}
 }
 
-// Credentials read below format 4, and the leases from that time keep their IDs after it.
+// The leases from below format 4 keep their predictable IDs.
 func TestCredentialLearnsNothingOfOldLeases(t *testing.T) {
-	for name, prepare := range map[string]func(*Cluster){"control: format 4": func(*Cluster) {}, "an older format": (*Cluster).runOld} {
+	for name, prepare := range map[string]func(*Cluster){"control: a new store": func(*Cluster) {}, "an older format": (*Cluster).runOld} {
 		t.Run(name, func(t *testing.T) {
 			withGuarded(t, func(t *testing.T, c *guarded) {
 				rev, err := c.DB(0).Set(t.Context(), "billing/login", nil, kv.TTL(17*time.Minute))
 				c.must(err)
+				c.Stop(0)
+				c.edges = nil
+				c.start(0)
 				reader := c.dial(c.issue(secret.Rights{Name: "reader", Read: []string{"public/"}}, time.Hour), 0)
 				if info, err := reader.TimeToLive(t.Context(), ownLease(rev)); err == nil {
 					t.Errorf("a reader of public/ learns of a key below billing/: %+v", info)

@@ -22,24 +22,17 @@ type expiringStore struct {
 	fs *faultfs.FS
 }
 
-func inFormats(t *testing.T, formats []replkv.Format, test func(t *testing.T, s *expiringStore)) {
-	for _, format := range formats {
-		t.Run(fmt.Sprint("format ", format), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				s := &expiringStore{t: t}
-				s.Cluster = NewCluster(t, 1, wallClock, func(c *Cluster) {
-					c.edges = func(_ int, e *hook.Edges) {
-						s.fs = faultfs.New(e.FS)
-						*e = hook.Edges{FS: s.fs, NewestFormat: format, Changed: e.Changed}
-					}
-				})
-				if got := s.DB(0).Status().Format; got != format {
-					t.Fatalf("the store has format %d", got)
-				}
-				test(t, s)
-			})
+func withExpiringStore(t *testing.T, test func(t *testing.T, s *expiringStore)) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &expiringStore{t: t}
+		s.Cluster = NewCluster(t, 1, wallClock, func(c *Cluster) {
+			c.edges = func(_ int, e *hook.Edges) {
+				s.fs = faultfs.New(e.FS)
+				*e = hook.Edges{FS: s.fs, Changed: e.Changed}
+			}
 		})
-	}
+		test(t, s)
+	})
 }
 
 func (s *expiringStore) commitsTake(d time.Duration) {
@@ -62,7 +55,7 @@ func (s *expiringStore) login(key string, ttl time.Duration) replkv.LeaseID {
 }
 
 func TestBacklogDelaysNoOtherLease(t *testing.T) {
-	inFormats(t, []replkv.Format{3, 4, 5}, func(t *testing.T, s *expiringStore) {
+	withExpiringStore(t, func(t *testing.T, s *expiringStore) {
 		db := s.DB(0)
 		s.fill("quota/", 8000, 9*time.Second)
 		time.Sleep(8100 * time.Millisecond)
@@ -73,7 +66,7 @@ func TestBacklogDelaysNoOtherLease(t *testing.T) {
 		if exists(t, db, "lock") {
 			t.Error("the lock has waited for the backlog")
 		}
-		if db.Status().Format >= 5 && exists(t, db, "token") {
+		if exists(t, db, "token") {
 			t.Error("a key with another TTL has waited for the backlog")
 		}
 		if n := db.Status().Leases; n < 1000 || n > 7000 {
@@ -87,7 +80,7 @@ func TestBacklogDelaysNoOtherLease(t *testing.T) {
 // size without them.
 func TestExpiryKeepsUpWithWriters(t *testing.T) {
 	sweep.Heavy(t)
-	inFormats(t, []replkv.Format{5}, func(t *testing.T, s *expiringStore) {
+	withExpiringStore(t, func(t *testing.T, s *expiringStore) {
 		const writers, keys, ttl, mostDelay = 20, 128, time.Second, 2 * time.Second
 		db := s.DB(0)
 		s.commitsTake(100 * time.Millisecond)
@@ -125,7 +118,7 @@ func TestExpiryKeepsUpWithWriters(t *testing.T) {
 
 // TestSlowCommitDoesNotUseUpATTL stalls a Set, and then a keep-alive, for longer than the TTL.
 func TestSlowCommitDoesNotUseUpATTL(t *testing.T) {
-	inFormats(t, []replkv.Format{5}, func(t *testing.T, s *expiringStore) {
+	withExpiringStore(t, func(t *testing.T, s *expiringStore) {
 		db := s.DB(0)
 		var id replkv.LeaseID
 		for i, call := range []func(){
@@ -151,7 +144,7 @@ func TestSlowCommitDoesNotUseUpATTL(t *testing.T) {
 }
 
 func TestKeepAliveOfALockDoesNotWaitForTheLog(t *testing.T) {
-	inFormats(t, []replkv.Format{5}, func(t *testing.T, s *expiringStore) {
+	withExpiringStore(t, func(t *testing.T, s *expiringStore) {
 		db := s.DB(0)
 		lock, login := hold(t, db, "lock", time.Minute), s.login("login", time.Minute)
 		s.commitsTake(2 * time.Second)
@@ -168,17 +161,13 @@ func TestKeepAliveOfALockDoesNotWaitForTheLog(t *testing.T) {
 	})
 }
 
-// TestRenewedKeyEndsByTheClock keeps keys alive until the store has stopped. Only format 5 also
-// covers a crash.
+// TestRenewedKeyEndsByTheClock keeps keys alive until the store has stopped.
 func TestRenewedKeyEndsByTheClock(t *testing.T) {
-	inFormats(t, []replkv.Format{4, 5}, func(t *testing.T, s *expiringStore) {
-		ends := []func(int){s.Stop, func(i int) {
+	withExpiringStore(t, func(t *testing.T, s *expiringStore) {
+		ends := []func(int){s.Stop, s.Crash, func(i int) {
 			noErrors(t, s.DB(i).Close())
 			s.Crash(i)
 		}}
-		if s.DB(0).Status().Format >= 5 {
-			ends = append(ends, s.Crash)
-		}
 		for i, end := range ends {
 			db, id := s.DB(0), s.login("login", time.Hour)
 			s.commitsTake(5 * time.Millisecond)

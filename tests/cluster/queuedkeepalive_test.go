@@ -14,7 +14,7 @@ import (
 // TestStallEndsNoKeyThatIsKeptAlive has keep-alives that are called in time, but wait behind
 // another one whose commit stalls.
 func TestStallEndsNoKeyThatIsKeptAlive(t *testing.T) {
-	inFormats(t, []replkv.Format{4, 5}, func(t *testing.T, s *expiringStore) {
+	withExpiringStore(t, func(t *testing.T, s *expiringStore) {
 		db := s.DB(0)
 		end := time.Now().Add(12 * time.Second)
 		var wg sync.WaitGroup
@@ -45,7 +45,7 @@ func TestStallEndsNoKeyThatIsKeptAlive(t *testing.T) {
 
 // TestKeepAliveOutlastsAStall has a stall in which KeepAlive gives up several attempts.
 func TestKeepAliveOutlastsAStall(t *testing.T) {
-	inFormats(t, []replkv.Format{4, 5}, func(t *testing.T, s *expiringStore) {
+	withExpiringStore(t, func(t *testing.T, s *expiringStore) {
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
 		var wg sync.WaitGroup
@@ -70,7 +70,7 @@ func TestKeepAliveOutlastsAStall(t *testing.T) {
 }
 
 func TestKeepAliveOfAnEndedLockDelaysNoOther(t *testing.T) {
-	inFormats(t, []replkv.Format{4, 5}, func(t *testing.T, s *expiringStore) {
+	withExpiringStore(t, func(t *testing.T, s *expiringStore) {
 		db := s.DB(0)
 		s.login("login", time.Hour)
 		lock := hold(t, db, "lock", time.Minute)
@@ -97,7 +97,7 @@ func TestKeepAliveOfAnEndedLockDelaysNoOther(t *testing.T) {
 }
 
 func TestLockEndsDuringManyKeepAlives(t *testing.T) {
-	inFormats(t, []replkv.Format{4, 5}, func(t *testing.T, s *expiringStore) {
+	withExpiringStore(t, func(t *testing.T, s *expiringStore) {
 		db := s.DB(0)
 		s.fill("login/", 7000, time.Hour)
 		logins, err := db.Leases(t.Context())

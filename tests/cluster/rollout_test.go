@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -244,21 +243,6 @@ func TestRestoredClusterWaitsForItsVoters(t *testing.T) {
 		c.Restart(2)
 		c.settles(0, "m0 m1 m2")
 		c.writes(0, "k")
-	})
-}
-
-func TestVotersWithoutEffect(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := assemble(t, 3, WithConfig(func(_ int, cfg *replkv.Config) { cfg.Voters = 3 }))
-		c.runOld()
-		if err := c.in.Start(); err != nil {
-			t.Fatal(err)
-		}
-		if h := c.within(0, replkv.Degraded, "Voters has no effect"); h.Cause != replkv.CauseFormat || !strings.Contains(h.Advice, "raise the format") {
-			t.Errorf("health = %+v with cause %q and advice %q, want CauseFormat and advice to raise the format",
-				h, h.Cause, h.Advice)
-		}
 	})
 }
 

@@ -62,18 +62,14 @@ func (g *Group) CheckFormat() error {
 	return errNotRaised
 }
 
-// AwaitFormat waits while CheckFormat fails, until ctx or limit is done.
+// AwaitFormat is like CheckFormat, but first waits for the format until ctx or limit is done.
 func (g *Group) AwaitFormat(ctx, limit context.Context) error {
 	select {
 	case <-g.raising.done:
 	case <-ctx.Done():
 	case <-limit.Done():
 	}
-	err := g.CheckFormat()
-	if err == nil {
-		return nil
-	}
-	return fmt.Errorf("%w (%w)", g.cfg.Node.Ended(ctx, limit), err)
+	return g.CheckFormat()
 }
 
 // Unfinished reports whether the cluster has yet to reach the served format, or to name its history.
