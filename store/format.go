@@ -1,6 +1,7 @@
 package store
 
 import (
+	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
 
@@ -25,6 +26,18 @@ func (a *applier) raise(op *command.Op) (command.OpStatus, error) {
 		a.membersChanged = true                                        // the format decides which members are accepted
 	}
 	return command.OK, nil
+}
+
+// Raise raises the format outside of the log, so it may only precede Found. It changes the hash of
+// effects, so that a state that was founded without it is seen to differ.
+func (s *Store) Raise(format kv.Format) error {
+	return s.change(func(a *applier, _ *database) error {
+		if format > a.st.Format() {
+			a.st.raised = format
+			a.st.Chain = sha256.Sum256(binary.AppendUvarint(a.st.Chain[:], uint64(format)))
+		}
+		return nil
+	})
 }
 
 func errFormatTooNew(format uint64) error {

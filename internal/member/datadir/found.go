@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/bridge"
+	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
@@ -216,8 +217,7 @@ func (c *Config) make(f fill) (info store.StreamInfo, err error) {
 		return info, err
 	}
 	if _, err = DecodeConfiguration(info.Config); err == nil {
-		first := firstConfiguration(c.First)
-		err = s.Found(raft.EncodeConfiguration(first), refs(first))
+		err = c.foundState(s, c.First)
 	}
 	st := s.State()
 	if err = errors.Join(err, s.Close()); err != nil {
@@ -227,6 +227,21 @@ func (c *Config) make(f fill) (info store.StreamInfo, err error) {
 		return info, err
 	}
 	return info, c.makeIdentity(info, st) // last, when everything else is durable
+}
+
+// foundState makes s the state of a new cluster.
+//
+// A founding below format 4 has a fixed revision, which a second restore of the same data would
+// repeat. So such a state is raised first. Later formats rise through the log instead, because
+// archives replay their foundings.
+func (c *Config) foundState(s *store.Store, members []kv.Member) error {
+	if s.State().Format() < command.Format4 {
+		if err := s.Raise(c.ServedFormat); err != nil {
+			return err
+		}
+	}
+	first := firstConfiguration(members)
+	return s.Found(raft.EncodeConfiguration(first), refs(first))
 }
 
 // makeLog creates an empty log with the given term, as if a snapshot had just been installed.

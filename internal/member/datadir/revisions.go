@@ -74,9 +74,6 @@ func (d *Dir) FirstRevision(founded store.State, now time.Time) kv.Revision {
 
 // recordReach stores what a restore from an archive has learned about other clusters.
 func (c *Config) recordReach(r Rebuilt) error {
-	if r.State.State().Format() < command.Format4 {
-		return nil
-	}
 	b, err := json.Marshal(r.Reach)
 	if err != nil {
 		return err

@@ -4,8 +4,6 @@ import (
 	"crypto/rand"
 	"errors"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )
@@ -37,8 +35,7 @@ func (d *Dir) Prepare(build Build) (*store.Store, error) {
 // must have raft replace the empty state with that. If FoundRestored fails or is interrupted, the
 // next Open begins with an empty directory.
 func (d *Dir) FoundRestored(self kv.Member, fresh *store.Store, install func(*store.Store) error) error {
-	first := firstConfiguration([]kv.Member{self})
-	if err := fresh.Found(raft.EncodeConfiguration(first), refs(first)); err != nil {
+	if err := d.cfg.foundState(fresh, []kv.Member{self}); err != nil {
 		return err
 	}
 	since := fresh.State().Index
