@@ -19,15 +19,16 @@ import (
 // packageSet maps import paths to packages.
 type packageSet map[string]*types.Package
 
-// private matches the packages that come with no promise.
-var private = regexp.MustCompile(`/(internal|examples|bench|tests|tools)(/|$)`)
+var (
+	private = regexp.MustCompile(`(^|/)(internal|examples|bench|tests|tools)(/|$)|^(store|transport)(/|$)`)
+	// inManual lists the packages below store and transport that the manual names.
+	inManual = []string{"store/boltlog", "store/raftlog/logtest", "transport/memnet"}
+)
 
-// stableBridge reports whether path is the package through which the other modules use the library.
-// A program may combine them with a later release of the library. That holds from v0.2.0 on, whose
-// packages are the first to be in rooms.
-func stableBridge(t tree, path string) bool {
-	_, err := os.Stat(filepath.Join(t.dir, "internal", "member"))
-	return err == nil && strings.HasSuffix(path, "/replkv/internal/bridge")
+// promised reports whether programs may rely on the package in dir, which is relative to the root
+// of the repository.
+func promised(dir string) bool {
+	return !private.MatchString(dir) || slices.Contains(inManual, dir) || dir == bridgeDir
 }
 
 // publicPackages loads the packages that programs may import.
@@ -41,7 +42,7 @@ func publicPackages(t tree) (packageSet, error) {
 		if err != nil {
 			return nil, err
 		}
-		paths := slices.DeleteFunc(strings.Fields(list), func(path string) bool { return private.MatchString(path) && !stableBridge(t, path) })
+		paths := slices.DeleteFunc(strings.Fields(list), func(path string) bool { return !promised(strings.TrimPrefix(path, repo.Library+"/")) })
 		if len(paths) == 0 {
 			continue
 		}
@@ -66,21 +67,55 @@ func publicPackages(t tree) (packageSet, error) {
 // for a service gains a method with each new RPC, and the generator offers no way to avoid that.
 // Without the exception, no service could ever grow. A program that implements such an interface
 // must embed it.
-func apiBreaks(old, now packageSet, clientMethods map[string]bool) (out []string) {
+func apiBreaks(old, now packageSet, clientMethods map[string]bool) (out []change) {
 	for _, path := range slices.Sorted(maps.Keys(old)) {
 		if now[path] == nil {
-			out = append(out, path+": package removed")
+			out = append(out, change{name: path, text: path + ": package removed"})
 			continue
 		}
 		for _, c := range apidiff.Changes(old[path], now[path]).Changes {
-			name, added := strings.CutSuffix(c.Message, ": added")
-			if !c.Compatible && !onlyMoved(c.Message) && !(added && clientMethods[path+"."+name]) {
-				out = append(out, path+": "+c.Message)
+			object, what, _ := strings.Cut(c.Message, ": ")
+			name := goName(old, path, object)
+			if !c.Compatible && !onlyMoved(c.Message) && !(what == "added" && clientMethods[name]) {
+				out = append(out, change{name: name, text: path + ": " + c.Message})
 			}
 		}
 	}
 	return out
 }
+
+// goName returns a name such as "replkv.DB.Get" for an object in a message of apidiff about the
+// package at path. A package whose name is not unique in the set goes by its path.
+func goName(set packageSet, path, object string) string {
+	object, embedder, promoted := strings.Cut(object, ", method set of ")
+	if promoted {
+		object = embedder + object[strings.LastIndex(object, "."):]
+	}
+	object = plainName(object)
+	if slash := strings.LastIndex(object, "/"); slash >= 0 { // it is declared in another package
+		last, rest, _ := strings.Cut(object[slash:], ".")
+		declared := object[:slash] + last
+		if below, ok := strings.CutPrefix(declared, "./"); ok {
+			declared = path + "/" + below
+		}
+		path = declared
+		object = rest
+	}
+	if set[path] == nil {
+		return path + "." + object
+	}
+	for other, p := range set {
+		if other != path && p.Name() == set[path].Name() {
+			return path + "." + object
+		}
+	}
+	return set[path].Name() + "." + object
+}
+
+var decoration = regexp.MustCompile(`\[.*\]|[(*)]`)
+
+// plainName turns "(*Table[T]).Get" into "Table.Get".
+func plainName(object string) string { return decoration.ReplaceAllString(object, "") }
 
 var (
 	typeChange = regexp.MustCompile(`^[\w.()*]+: changed from (.+) to (.+)$`)

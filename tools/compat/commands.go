@@ -5,14 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"go/ast"
-	"go/parser"
 	"go/token"
 	"go/types"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -43,13 +42,17 @@ func commandFacts(t tree, f facts) error {
 			if err != nil {
 				return err
 			}
-			f.add("exit code %d of %s %s", code, c.Name, args)
+			f.add(exitCode(c.Name, strconv.Itoa(code)), "exit code %d of %s %s", code, c.Name, args)
 		}
 		if err := exitConstants(filepath.Join(t.dir, c.Dir), c.Name, f); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func exitCode(command, code string) subject {
+	return subject{name: command + " exit code " + code}
 }
 
 type program struct{ file string }
@@ -66,8 +69,8 @@ func (p program) run(args ...string) (output string, code int, err error) {
 	return string(out), 0, err
 }
 
-// helpFacts adds what the help of a command and of its subcommands lists. So a deprecated flag must
-// stay in the help.
+// helpFacts adds what the help of a command and of its subcommands lists. So a flag that the help
+// hides counts as removed.
 func (p program) helpFacts(f facts, path ...string) error {
 	name := strings.Join(append([]string{filepath.Base(p.file)}, path...), " ")
 	help, _, err := p.run(append(slices.Clone(path), "--help")...)
@@ -90,7 +93,19 @@ var (
 // parseHelp reads the help that cobra or package flag prints, and returns the subcommands.
 func parseHelp(name, help string, f facts) (subcommands []string, err error) {
 	withValue := map[bool]string{true: " VALUE"}
-	section, flags := "", 0
+	parent := name[:max(0, strings.LastIndex(name, " "))]
+	section := ""
+	flags := 0
+	flag := func(spelling string) subject {
+		about := subject{
+			name:   name + " " + spelling,
+			owners: []string{name},
+		}
+		if section == "Global Flags:" {
+			about.owners = append(about.owners, parent+" "+spelling)
+		}
+		return about
+	}
 	for line := range strings.SplitSeq(help, "\n") {
 		switch {
 		case section == "" && !strings.HasPrefix(line, "Usage"): // the description
@@ -99,24 +114,28 @@ func parseHelp(name, help string, f facts) (subcommands []string, err error) {
 		case section == "Usage:" || section == "Examples:":
 		case section == "Aliases:":
 			for alias := range strings.FieldsSeq(strings.ReplaceAll(line, ",", " ")) {
-				f.add("command %s under the name %s", name, alias)
+				if other := parent + " " + alias; other != name {
+					f.add(subject{name: other, owners: []string{name}}, "command %s under the name %s", name, alias)
+				}
 			}
 		case strings.HasSuffix(section, "Flags:") || cobraFlag.MatchString(line): // serve has headings of its own
 			if m := cobraFlag.FindStringSubmatch(line); m != nil {
 				flags++
-				f.add("flag %s %s%s", name, m[2], withValue[m[3] != ""])
+				f.add(flag(m[2]), "flag %s %s%s", name, m[2], withValue[m[3] != ""])
 				if m[1] != "" {
-					f.add("flag %s %s for %s", name, m[1], m[2])
+					short := flag(m[1])
+					short.owners = append(short.owners, name+" "+m[2])
+					f.add(short, "flag %s %s for %s", name, m[1], m[2])
 				}
 			}
 		case strings.HasPrefix(section, "Usage of "):
 			if m := standardFlag.FindStringSubmatch(line); m != nil {
 				flags++
-				f.add("flag %s --%s%s", name, m[1], withValue[m[2] != ""])
+				f.add(flag("--"+m[1]), "flag %s --%s%s", name, m[1], withValue[m[2] != ""])
 			}
 		default:
 			if m := subcommandLine.FindStringSubmatch(line); m != nil {
-				f.add("command %s %s", name, m[1])
+				f.add(subject{name: name + " " + m[1], owners: []string{name}}, "command %s %s", name, m[1])
 				subcommands = append(subcommands, m[1])
 			}
 		}
@@ -130,18 +149,11 @@ func parseHelp(name, help string, f facts) (subcommands []string, err error) {
 // exitConstants adds the constants in a command's source whose names begin with "exit". They cover
 // the exit codes that only a cluster can cause.
 func exitConstants(dir, name string, f facts) error {
-	files, err := os.ReadDir(dir)
+	files, err := parseSources(dir)
 	if err != nil {
 		return err
 	}
-	for _, entry := range files {
-		if !strings.HasSuffix(entry.Name(), ".go") || strings.HasSuffix(entry.Name(), "_test.go") {
-			continue
-		}
-		file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(dir, entry.Name()), nil, 0)
-		if err != nil {
-			return err
-		}
+	for _, file := range files {
 		for node := range ast.Preorder(file) {
 			decl, ok := node.(*ast.GenDecl)
 			if !ok || decl.Tok != token.CONST {
@@ -151,7 +163,8 @@ func exitConstants(dir, name string, f facts) error {
 				spec := spec.(*ast.ValueSpec)
 				for i, value := range spec.Values {
 					if strings.HasPrefix(spec.Names[i].Name, "exit") {
-						f.add("exit code %s = %s of %s", spec.Names[i], types.ExprString(value), name)
+						code := types.ExprString(value)
+						f.add(exitCode(name, code), "exit code %s = %s of %s", spec.Names[i], code, name)
 					}
 				}
 			}

@@ -15,13 +15,13 @@ import (
 type edit struct{ from, to, want string }
 
 // tryEdits makes each edit to source, and checks the complaints of compare.
-func tryEdits(t *testing.T, source string, edits []edit, compare func(old, now string) []string) {
+func tryEdits(t *testing.T, source string, edits []edit, compare func(old, now string) []change) {
 	t.Helper()
 	for _, e := range edits {
 		if !strings.Contains(source, e.from) {
 			t.Fatalf("the source does not contain %q", e.from)
 		}
-		got := strings.Join(compare(source, strings.Replace(source, e.from, e.to, 1)), "\n")
+		got := strings.Join(reconcile(compare(source, strings.Replace(source, e.from, e.to, 1)), nil), "\n")
 		if (got == "") != (e.want == "") || !strings.Contains(got, e.want) {
 			t.Errorf("%q changed to %q: got %q, want %q", e.from, e.to, got, e.want)
 		}
@@ -29,7 +29,7 @@ func tryEdits(t *testing.T, source string, edits []edit, compare func(old, now s
 }
 
 // byFacts compares the facts that collect finds in a file with the given name.
-func byFacts(t *testing.T, name string, collect func(dir, source string, f facts) error) func(old, now string) []string {
+func byFacts(t *testing.T, name string, collect func(dir, source string, f facts) error) func(old, now string) []change {
 	read := func(source string) facts {
 		dir, f := t.TempDir(), facts{}
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(source), 0o644); err != nil {
@@ -40,22 +40,25 @@ func byFacts(t *testing.T, name string, collect func(dir, source string, f facts
 		}
 		return f
 	}
-	return func(old, now string) []string { return missing(read(old), read(now)) }
+	return func(old, now string) []change { return missing(read(old), read(now)) }
+}
+
+// typeCheck returns the package in source. Its path is its name.
+func typeCheck(t *testing.T, source string) packageSet {
+	t.Helper()
+	fset := token.NewFileSet()
+	file, err := parser.ParseFile(fset, "p.go", source, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p, err := new(types.Config).Check(file.Name.Name, fset, []*ast.File{file}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return packageSet{p.Path(): p}
 }
 
 func TestAPI(t *testing.T) {
-	load := func(source string) packageSet {
-		fset := token.NewFileSet()
-		file, err := parser.ParseFile(fset, "p.go", source, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		p, err := new(types.Config).Check(file.Name.Name, fset, []*ast.File{file}, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return packageSet{p.Path(): p}
-	}
 	tryEdits(t, "package p; func Open() {}; type KV interface{ Set() }; type KVClient interface{ Get() }", []edit{
 		{"func Open() {};", "", "Open: removed"},
 		{"Open()", "Open(int)", "Open: changed"},
@@ -65,13 +68,15 @@ func TestAPI(t *testing.T) {
 		{"Get()", "Get(int)", "KVClient.Get: changed"},
 		{"Get()", "Get(); Compact()", ""},
 		{"func Open() {};", "func Open() {}; func Close() {};", ""},
-	}, func(old, now string) []string {
-		return apiBreaks(load(old), load(now), map[string]bool{"p.KVClient.Get": true, "p.KVClient.Compact": true})
+	}, func(old, now string) []change {
+		return apiBreaks(typeCheck(t, old), typeCheck(t, now), map[string]bool{"p.KVClient.Get": true, "p.KVClient.Compact": true})
 	})
 }
 
+const protoHead = `syntax = "proto3"; option go_package = "example.com/p"; `
+
 func TestProtos(t *testing.T) {
-	tryEdits(t, `syntax = "proto3"; service S { rpc Get(M) returns (M); } message M { bytes key = 1; enum E { A = 0; B = 1; } }`, []edit{
+	tryEdits(t, protoHead+`service S { rpc Get(M) returns (M); } message M { bytes key = 1; enum E { A = 0; B = 1; } }`, []edit{
 		{"rpc Get(M) returns (M);", "", "rpc S.Get"},
 		{"returns (M)", "returns (stream M)", "rpc S.Get"},
 		{"bytes key = 1;", "", "field M.key"},

@@ -48,15 +48,20 @@ func metricFacts(t tree, f facts) error {
 	if err != nil {
 		return err
 	}
+	return parseMetrics(out, f)
+}
+
+// parseMetrics reads the output of describeMetrics.
+func parseMetrics(out string, f facts) error {
 	for line := range strings.SplitSeq(strings.TrimSpace(out), "\n") {
 		m := description.FindStringSubmatch(line)
 		if m == nil {
 			return fmt.Errorf("cannot parse the description of a metric: %q", line)
 		}
-		f.add("metric %s", m[1])
+		f.add(subject{name: m[1]}, "metric %s", m[1])
 		for label := range strings.SplitSeq(m[2]+","+m[3], ",") {
 			if name, _, _ := strings.Cut(label, "="); name != "" {
-				f.add("label %s of %s", name, m[1])
+				f.add(subject{name: m[1] + "{" + name + "}", owners: []string{m[1]}}, "label %s of %s", name, m[1])
 			}
 		}
 	}

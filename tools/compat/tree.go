@@ -1,7 +1,6 @@
 package main
 
 import (
-	"fmt"
 	"os"
 	"path"
 	"path/filepath"
@@ -34,7 +33,7 @@ func checkOut(root, release, work string) (tree, error) {
 	}
 	t := tree{dir: dir, work: work, env: []string{"GOWORK=off", "GOFLAGS=" + os.Getenv("GOFLAGS") + " -mod=mod -buildvcs=false " + repo.Unoptimized}}
 	if err := repo.Extract(root, release, dir); err != nil {
-		return t, fmt.Errorf("the clone needs its full history (git fetch --unshallow): %w", err)
+		return t, err
 	}
 	for _, module := range repo.Modules {
 		if !t.has(module) {
@@ -48,8 +47,7 @@ func checkOut(root, release, work string) (tree, error) {
 }
 
 // prepare makes a module of a release use today's dependencies, as it would in an application that
-// has raised them. They are in the build cache, and the oldest releases require a version of raft
-// that the project does not use.
+// has raised them. They are also in the build cache.
 func (t tree) prepare(root, module string) error {
 	for _, name := range []string{"go.mod", "go.sum"} {
 		current, err := os.ReadFile(filepath.Join(root, module, name))
