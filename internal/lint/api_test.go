@@ -22,7 +22,7 @@ func TestAPI(t *testing.T) {
 	paths, imports := compiled(t)
 	var b strings.Builder
 	for _, pkg := range paths {
-		if matchImport("./api", pkg) || matchImport("./transport/peerpb", pkg) {
+		if matchImport("./api", pkg) {
 			continue // generated; changes are visible in the .proto file
 		}
 		p, err := imports.Import(pkg)

@@ -23,19 +23,23 @@ import (
 // storage engines, their file system, and raft's logger.
 var hidden = regexp.MustCompile(`^(github\.com/cockroachdb/pebble|go\.etcd\.io/bbolt|github\.com/hashicorp/(go-hclog|raft-boltdb))(/|$)`)
 
+// inManual lists the packages below store and transport that the manual names.
+var inManual = []string{"store/boltlog", "store/raftlog/logtest", "transport/memnet"}
+
 // private reports whether a package is outside the promise to keep programs working.
 func private(path string) bool {
-	dirs := strings.Split(strings.TrimPrefix(path, module+"/"), "/")
-	return slices.Contains(dirs, "internal") || slices.Contains([]string{"cmd", "examples", "bench", "tests", "tools"}, dirs[0])
+	dir := strings.TrimPrefix(path, module+"/")
+	if slices.Contains(inManual, dir) {
+		return false
+	}
+	dirs := strings.Split(dir, "/")
+	return slices.Contains(dirs, "internal") || slices.Contains([]string{"cmd", "store", "transport", "examples", "bench", "tests", "tools"}, dirs[0])
 }
 
 func TestExported(t *testing.T) {
 	sweep.Heavy(t)
 	paths, imports := compiled(t)
 	for _, path := range paths {
-		if matchImport("./store", path) || matchImport("./transport", path) {
-			continue // they are the engines' wrappers
-		}
 		p, err := imports.Import(path)
 		if err != nil {
 			t.Fatal(err)
