@@ -12,16 +12,11 @@ import (
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 
-func TestDowntimeWithAnArchiveOfV060(t *testing.T) { countDowntime(t, v060) }
-func TestDowntimeWithAnArchiveOfV070(t *testing.T) { countDowntime(t, v070) }
-func TestDowntimeWithAnArchiveOfV080(t *testing.T) { countDowntime(t, v080) }
-func TestDowntimeWithAnArchiveOfV090(t *testing.T) { countDowntime(t, v090) }
-
-// countDowntime passes one archive between single stores without a disk, from an earlier release
-// to this one and back.
-func countDowntime(t *testing.T, commit string) {
+// TestDowntimeWithAnArchive passes one archive between single stores without a disk, from the last
+// release to this one and back.
+func TestDowntimeWithAnArchive(t *testing.T) {
 	const ttl = 20 * time.Second
-	op := newOperator(t, commit)
+	op := newOperator(t)
 	c, err := process.NewCluster(t.TempDir(), "a", "b", "c")
 	op.must(err)
 	c.EndWith(t)
@@ -47,17 +42,12 @@ func countDowntime(t *testing.T, commit string) {
 	}
 }
 
-func TestShortRunsBesideV070(t *testing.T) { takeTurns(t, v070) }
-func TestShortRunsBesideV080(t *testing.T) { takeTurns(t, v080) }
-func TestShortRunsBesideV090(t *testing.T) { takeTurns(t, v090) }
-
-// takeTurns lets two releases take turns at a job without a disk. Each run must find the writes of
-// all runs before it, also once their timelines are old enough to be pruned. The earlier release
-// begins, so that the store has its format.
-func takeTurns(t *testing.T, commit string) {
+// TestShortRuns lets the two releases take turns at a job without a disk. Each run must find the
+// writes of all runs before it, also once their timelines are old enough to be pruned.
+func TestShortRuns(t *testing.T) {
 	const retention = time.Minute // the least that is allowed
-	op := newOperator(t, commit)
-	old := buildProgram(t, "shortrun", commit)
+	op := newOperator(t)
+	old := buildProgram(t, "shortrun", lastRelease)
 	next := buildProgram(t, "shortrun", checkout)
 	turns := map[string][]string{ // by archive
 		t.TempDir(): slices.Repeat([]string{old, next}, 10),

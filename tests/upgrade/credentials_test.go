@@ -10,8 +10,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -32,7 +30,6 @@ import (
 	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/internal/base/verbs"
-	"github.com/replkv/replkv/internal/testkit/process"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 )
@@ -126,22 +123,7 @@ func TestCredentials(t *testing.T) {
 	text := secret.Generate()
 	db := sure(replkv.Open(replkv.Config{Dir: t.TempDir(), Peers: "a=" + l.Addr().String(), Listener: l, Secret: text, ElectionTimeout: 100 * time.Millisecond}))
 	defer db.Close()
-	tryEveryMethod(t, l.Addr().String(), text, true)
-}
-
-func TestCredentialsAtFormat3(t *testing.T) {
-	if os.Getenv("REPLKV_UPGRADE") == "" {
-		t.Skip("set REPLKV_UPGRADE=1 to build earlier releases")
-	}
-	c, text := sure(process.NewCluster(t.TempDir(), "a")), secret.Generate()
-	c.EndWith(t)
-	m := &member{Member: c.Members[0], t: t}
-	cmd := exec.Command(releaseOf(t, format3).replkv, m.args()...)
-	cmd.Env = append(os.Environ(), "REPLKV_SECRET="+text)
-	if err := errors.Join(m.Start(cmd), m.Await("is ready at", patience)); err != nil {
-		t.Fatal(err)
-	}
-	tryEveryMethod(t, m.Addr, text, false)
+	tryEveryMethod(t, l.Addr().String(), text)
 }
 
 func sure[T any](v T, err error) T {
@@ -190,9 +172,8 @@ func allMethods() (out []protoreflect.MethodDescriptor) {
 	return out
 }
 
-// tryEveryMethod calls a member with each kind of caller. One that does not know credentials must
-// serve only the holder.
-func tryEveryMethod(t *testing.T, addr, text string, knowsCredentials bool) {
+// tryEveryMethod calls a member with each kind of caller.
+func tryEveryMethod(t *testing.T, addr, text string) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
 	db := sure(client.Dial(client.Config{Endpoints: []string{addr}, Secret: text}))
@@ -230,7 +211,7 @@ func tryEveryMethod(t *testing.T, addr, text string, knowsCredentials bool) {
 			before := sure(db.Revision(ctx))
 			err := invoke(ctx, conn, method, request)
 			changed = sure(db.Revision(ctx)) != before
-			allowed := slices.Contains(row.allowed, who) && (knowsCredentials || who == holder)
+			allowed := slices.Contains(row.allowed, who)
 			if isRefusal(err) == allowed || !allowed && changed {
 				t.Errorf("%s with %s: %v, and data changed: %v; want allowed: %v", method.FullName(), who, err, changed, allowed)
 			}

@@ -69,10 +69,13 @@ func (l *load) count() int {
 	return len(l.calls)
 }
 
+// firstRevision is that of the first write to a new store.
+const firstRevision = 2
+
 // checkHistory returns an error unless all calls succeeded and are linearizable. The calls must
-// include all writes to the store. Each write has its own revision, so the revisions give the
-// order.
-func checkHistory(calls []call) error {
+// include all writes to the store from the revision first on. Each write has its own revision, so
+// the revisions give the order.
+func checkHistory(calls []call, first int64) error {
 	writes := map[int64]call{}
 	for _, c := range calls {
 		if c.Error != "" {
@@ -86,8 +89,8 @@ func checkHistory(calls []call) error {
 		}
 	}
 	for rev := range int64(len(writes)) {
-		if _, ok := writes[rev+2]; !ok {
-			return fmt.Errorf("no write returned revision %d", rev+2)
+		if _, ok := writes[first+rev]; !ok {
+			return fmt.Errorf("no write returned revision %d", first+rev)
 		}
 	}
 	began := slices.SortedFunc(slices.Values(calls), func(a, b call) int { return cmp.Compare(a.Began, b.Began) })
@@ -122,7 +125,7 @@ func TestCheckHistory(t *testing.T) {
 	} {
 		h := []call{{"set", "k", "a", "", 2, 1, 2}, {"set", "k", "b", "", 3, 3, 4}, {"get", "k", "b", "", 3, 5, 6}}
 		change(h)
-		if err := checkHistory(h); !strings.Contains(fmt.Sprint(err), want) {
+		if err := checkHistory(h, firstRevision); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	}

@@ -15,16 +15,8 @@ import (
 	"github.com/replkv/replkv/replkvtest"
 )
 
-func TestQueueBesideFormat3(t *testing.T) { shareQueue(t, format3) }
-func TestQueueBesideFormat4(t *testing.T) { shareQueue(t, format4) }
-func TestQueueBesideV050(t *testing.T)    { shareQueue(t, v050) }
-func TestQueueBesideV060(t *testing.T)    { shareQueue(t, v060) }
-func TestQueueBesideV070(t *testing.T)    { shareQueue(t, v070) }
-func TestQueueBesideV080(t *testing.T)    { shareQueue(t, v080) }
-func TestQueueBesideV090(t *testing.T)    { shareQueue(t, v090) }
-
-// shareQueue passes jobs back and forth between workers of an earlier release and of this one.
-func shareQueue(t *testing.T, commit string) {
+// TestSharedQueue passes jobs back and forth between workers of the last release and of this one.
+func TestSharedQueue(t *testing.T) {
 	if os.Getenv("REPLKV_UPGRADE") == "" {
 		t.Skip("set REPLKV_UPGRADE=1 to run this test")
 	}
@@ -33,7 +25,7 @@ func shareQueue(t *testing.T, commit string) {
 	db := replkvtest.Open(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*patience)
 	defer cancel()
-	old := startProgram(t, db, "jobs", commit)
+	old := startProgram(t, db, "jobs", lastRelease)
 	q := queue.Queue[string]{Store: db, Prefix: "q/", MaxAttempts: 2, Backoff: func(int) time.Duration { return 0 }}
 	want := func(got, want string) {
 		t.Helper()
@@ -70,7 +62,7 @@ func shareQueue(t *testing.T, commit string) {
 	want(old("finish"), "a#1")
 
 	// Each release respects the other one's period, and a job keeps its period in the hands of the
-	// earlier one.
+	// last release.
 	want(old("every b"), "true")
 	every("b")
 	want(work(finish), "b#1")
@@ -83,7 +75,7 @@ func shareQueue(t *testing.T, commit string) {
 	want(work(finish), "c#1")
 	want(last.Period.String(), time.Now().UTC().Truncate(century).String())
 
-	// The earlier release rescues a job of this one.
+	// The last release rescues a job of this one.
 	_, err := q.Enqueue(ctx, "d")
 	must(t, err)
 	want(work(func() error { revoke(); want(old("finish"), "d#2"); return nil }), "d#1")
@@ -93,45 +85,31 @@ func shareQueue(t *testing.T, commit string) {
 		return errors.Join(tx.Set("q/values/E", []byte(`"e"`)), tx.Set("q/waiting/ready/20000101T000000.000000000/E", []byte(`{"attempts":1,"alone":true,"waits":1}`)))
 	})
 	must(t, err)
-	if commit == format3 {
-		// The job may have had neighbours there, so this release gives it one more attempt.
-		want(old("hold"), "e#2")
-		revoke()
-		want(work(finish), "e#3")
-	} else {
-		want(old("finish"), "e#2")
-	}
+	want(old("finish"), "e#2")
 
-	// It runs unique jobs, and a request that arrives meanwhile is not lost. This release deletes the
-	// keys that it leaves.
-	if commit != format3 { // that program still holds its job
-		unique := func(value, key string) {
-			_, err := q.Enqueue(ctx, value, queue.Unique(key))
-			must(t, err)
-		}
-		unique("f", "never again")
-		want(old("finish"), "f#1")
-		unique("g", "again")
-		unique("merged", "again")
-		want(old("hold"), "g#1")
-		unique("h", "again")
-		unique("merged", "again")
-		if commit == v090 { // it knows unique jobs, so h waits for g
-			brief, stop := context.WithTimeout(ctx, time.Second)
-			q.Work(brief, 1, func(_ context.Context, job *queue.Job[string]) error {
-				t.Errorf("%s runs beside g", job.Value)
-				return nil
-			})
-			stop()
-			revoke()
-			first, second := work(finish), work(finish)
-			want(min(first, second)+" "+max(first, second), "g#2 h#1")
-		} else {
-			want(work(finish), "h#1")
-			revoke()
-			want(work(finish), "g#2")
-		}
+	// It runs unique jobs. A request that arrives meanwhile is not lost, and waits for the running job.
+	unique := func(value, key string) {
+		_, err := q.Enqueue(ctx, value, queue.Unique(key))
+		must(t, err)
 	}
+	unique("f", "never again")
+	want(old("finish"), "f#1")
+	unique("g", "again")
+	unique("merged", "again")
+	want(old("hold"), "g#1")
+	unique("h", "again")
+	unique("merged", "again")
+	brief, stop := context.WithTimeout(ctx, time.Second)
+	q.Work(brief, 1, func(_ context.Context, job *queue.Job[string]) error {
+		t.Errorf("%s runs beside g", job.Value)
+		return nil
+	})
+	stop()
+	revoke()
+	first := work(finish)
+	second := work(finish)
+	want(min(first, second)+" "+max(first, second), "g#2 h#1")
+
 	for _, prefix := range []string{"q/values/", "q/waiting/", "q/running/", "q/dead/", "q/unique/"} {
 		if n, err := db.Count(ctx, kv.Prefix(prefix)); n != 0 || err != nil {
 			t.Errorf("%d keys are left below %s, %v", n, prefix, err)

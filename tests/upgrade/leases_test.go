@@ -11,7 +11,7 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// expiring is a key with a TTL of an hour, which an earlier release has stored.
+// expiring is a key with a TTL of an hour, which the last release has stored.
 type expiring struct {
 	op    *operator
 	db    *client.Client
@@ -27,10 +27,15 @@ func (o *operator) must(err error) {
 	}
 }
 
-func (o *operator) setExpiring(key string) *expiring {
-	db, err := client.Dial(client.Config{Endpoints: o.endpoints, Insecure: true, RequestTimeout: patience})
+func (o *operator) dial(endpoints ...string) *client.Client {
+	db, err := client.Dial(client.Config{Endpoints: endpoints, Insecure: true, RequestTimeout: patience})
 	o.must(err)
 	o.t.Cleanup(func() { db.Close() })
+	return db
+}
+
+func (o *operator) setExpiring(key string) *expiring {
+	db := o.dial(o.endpoints...)
 	e := &expiring{op: o, db: db, began: time.Now(), left: time.Hour}
 	rev, err := db.Set(o.t.Context(), key, nil, kv.TTL(time.Hour))
 	o.must(err)

@@ -16,10 +16,10 @@ import (
 	"github.com/replkv/replkv/internal/testkit/cluster"
 )
 
-// TestShutdownWithBesideV070 stops a leader whose server carries its peers, which run v0.7.0. One
+// TestShutdownWith stops a leader whose server carries its peers, which run the last release. One
 // of its handlers keeps using the store.
-func TestShutdownWithBesideV070(t *testing.T) {
-	op := newOperator(t, v070)
+func TestShutdownWith(t *testing.T) {
+	op := newOperator(t)
 	op.startMembers()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()

@@ -25,27 +25,33 @@ type operator struct {
 	loads     []*load
 	writes    []call // the operator's own, which belong to the history of the loads
 	token     *expiring
+	first     int64 // the revision of the first write in that history
 
 	secretFile string // empty if the cluster has no secret
 }
 
-func newOperator(t *testing.T, commit string) *operator {
+func newOperator(t *testing.T) *operator {
 	if os.Getenv("REPLKV_UPGRADE") == "" {
-		t.Skip("set REPLKV_UPGRADE=1 to build and run earlier releases")
+		t.Skip("set REPLKV_UPGRADE=1 to build and run the last release")
 	}
 	t.Parallel()
-	return &operator{t: t, old: releaseOf(t, commit), next: releaseOf(t, checkout)}
+	return &operator{t: t, old: releaseOf(t, lastRelease), next: releaseOf(t, checkout), first: firstRevision}
 }
 
-// startRollout starts three members of an earlier release, and the clients.
-func startRollout(t *testing.T, commit string) *operator {
-	o := newOperator(t, commit)
+// startRollout starts three members of the last release, and the clients.
+func startRollout(t *testing.T) *operator {
+	o := newOperator(t)
 	o.startMembers()
-	o.loads = []*load{startLoad(t, o.old, o.endpoints), startLoad(t, o.next, o.endpoints)}
+	o.startLoads()
 	return o
 }
 
-// startMembers starts three members of the earlier release.
+// startLoads starts a client of each release.
+func (o *operator) startLoads() {
+	o.loads = []*load{startLoad(o.t, o.old, o.endpoints), startLoad(o.t, o.next, o.endpoints)}
+}
+
+// startMembers starts three members of the last release.
 func (o *operator) startMembers() {
 	t := o.t
 	c, err := process.NewCluster(t.TempDir(), "a", "b", "c")
@@ -53,8 +59,13 @@ func (o *operator) startMembers() {
 		t.Fatal(err)
 	}
 	c.EndWith(t)
-	for _, p := range c.Members {
-		m := &member{Member: p, t: t, join: strings.Join(o.endpoints, ",")}
+	o.startEach(c.Members)
+}
+
+// startEach starts the last release for each of three members. The others join the first one.
+func (o *operator) startEach(processes []*process.Member) {
+	for _, p := range processes {
+		m := &member{Member: p, t: o.t, join: strings.Join(o.endpoints, ",")}
 		m.start(o.old)
 		o.members, o.endpoints = append(o.members, m), append(o.endpoints, m.Addr)
 	}
@@ -116,20 +127,26 @@ func (o *operator) lead(m *member) {
 	o.work()
 }
 
-// checkLoads stops the clients, and checks what they have seen.
-func (o *operator) checkLoads() {
+// checkLoads stops the clients, and checks what they have seen. It returns all calls.
+func (o *operator) checkLoads() []call {
 	calls := o.writes
 	var counts []int
 	for _, l := range o.loads {
 		l.stop()
 		calls, counts = append(calls, l.calls...), append(counts, len(l.calls))
 	}
-	if err := checkHistory(calls); err != nil {
+	if err := checkHistory(calls, o.first); err != nil {
 		o.t.Error(err)
 	}
-	longest := time.Duration(0)
+	var read, write time.Duration
 	for _, c := range calls {
-		longest = max(longest, time.Duration(c.Ended-c.Began))
+		took := time.Duration(c.Ended - c.Began)
+		if c.Op == "get" {
+			read = max(read, took)
+		} else {
+			write = max(write, took)
+		}
 	}
-	o.t.Logf("the clients made %v calls; the longest took %v", counts, longest)
+	o.t.Logf("the clients made %v calls; the longest write took %v, and the longest read %v", counts, write, read)
+	return calls
 }

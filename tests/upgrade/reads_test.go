@@ -10,12 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/kv"
 )
 
-// readWithCombinedOptions makes each read with AtLeast and a second option, which members before
-// v0.7.0 refuse.
+// readWithCombinedOptions makes each read with AtLeast and a second option.
 func (e *expiring) readWithCombinedOptions() {
 	t := e.op.t
 	ctx := t.Context()
@@ -43,16 +41,14 @@ func (e *expiring) readWithCombinedOptions() {
 	}
 }
 
-// TestFindThroughV060 reads through a member that ignores the read options of a GetMany. The
-// answers must stay right while records change, and Local must work without a quorum.
-func TestFindThroughV060(t *testing.T) {
+// TestFindThroughLastRelease reads through a member of the last release. The answers must stay
+// right while records change, and Local must work without a quorum.
+func TestFindThroughLastRelease(t *testing.T) {
 	const records = 100
-	op := newOperator(t, v060)
+	op := newOperator(t)
 	op.startMembers()
 	ctx := t.Context()
-	db, err := client.Dial(client.Config{Endpoints: op.endpoints[:1], Insecure: true, RequestTimeout: patience})
-	must(t, err)
-	defer db.Close()
+	db := op.dial(op.endpoints[0])
 	table := kv.IndexedTable[string]{Store: db, Prefix: "t/", Indexes: []kv.Index[string]{{Name: "word", Values: strings.Fields}}}
 	version := 0
 	overwrite := func() {

@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -14,23 +13,8 @@ import (
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 
-// These are the commits of the releases that the tests begin with.
-const format1, format2, format3, format4 = "6bd86ab", "6b3ae34", "aab66e0c", "20f6b8bd"
-
-// v050 is the commit of v0.5.0, which has format 4 too.
-const v050 = "36e8d115"
-
-// v060 is the commit of v0.6.0, which has format 5.
-const v060 = "44441d6e"
-
-// v070 is the commit of v0.7.0, which has format 5 too.
-const v070 = "4cd1613c"
-
-// v080 is the commit of v0.8.0, the last release with format 5.
-const v080 = "595b029b"
-
-// v090 is the commit of v0.9.0, which has format 6, like this release.
-const v090 = "000b7b97"
+// lastRelease is the commit of v0.10.0.
+const lastRelease = "b271cb91"
 
 // release contains the paths of a release's programs.
 type release struct{ replkv, load string }
@@ -49,8 +33,9 @@ const checkout = "checkout"
 
 // shared contains the programs that the tests have built.
 var shared struct {
-	dir    string
-	builds sync.Map // a *built for each commit
+	dir        string
+	builds     sync.Map   // a *built for each commit
+	extracting sync.Mutex // held while sourceOf writes to dir
 }
 
 type built struct {
@@ -100,44 +85,18 @@ func buildProgram(t *testing.T, name, commit string) string {
 	return program
 }
 
+// sourceOf returns the root of a commit's source tree. The tests share one copy, so that they
+// compile its packages only once.
 func sourceOf(t *testing.T, commit string) string {
 	if commit == checkout {
 		return "../.."
 	}
-	return checkOut(t, commit)
-}
-
-// checkOut returns a source tree of an earlier release, with the versions of raft and
-// go-metrics that this one uses. It also gets the indirect dependencies of this one, which are in
-// the build cache.
-func checkOut(t *testing.T, commit string) string {
-	dir := t.TempDir()
-	mustRun(t, "../..", "git", "archive", "-o", filepath.Join(dir, "source.tar"), commit)
-	mustRun(t, dir, "tar", "xf", "source.tar")
-	current, err := os.ReadFile("../../go.mod")
-	if err != nil {
-		t.Fatal(err)
-	}
-	edit := []string{"go", "mod", "edit"}
-	for line := range strings.Lines(string(current)) {
-		if strings.Contains(line, "// indirect") || strings.Contains(line, "hashicorp/raft ") || strings.Contains(line, "golang.org/x/") {
-			words := strings.Fields(line)
-			edit = append(edit, "-require="+words[0]+"@"+words[1])
-		}
-	}
-	for _, module := range []string{".", "cmd/replkv"} {
-		mustRun(t, filepath.Join(dir, module), edit...)
-		sums, err := os.ReadFile(filepath.Join("../..", module, "go.sum"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		old, err := os.ReadFile(filepath.Join(dir, module, "go.sum"))
-		if err == nil {
-			err = os.WriteFile(filepath.Join(dir, module, "go.sum"), append(old, sums...), 0o600)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
+	shared.extracting.Lock()
+	defer shared.extracting.Unlock()
+	dir := filepath.Join(shared.dir, commit+"-source")
+	if _, err := os.Stat(dir); err != nil {
+		mustRun(t, "../..", "git", "archive", "--prefix", filepath.Base(dir)+"/", "-o", dir+".tar", commit)
+		mustRun(t, shared.dir, "tar", "xf", dir+".tar")
 	}
 	return dir
 }

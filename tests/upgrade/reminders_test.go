@@ -28,7 +28,7 @@ type reminder struct {
 	attempts  int64 // when it was canceled
 }
 
-// reminders changes jobs at random, with the library of v0.6.0 and with this one.
+// reminders changes jobs at random, with the library of the last release and with this one.
 type reminders struct {
 	t   *testing.T
 	db  *replkv.DB
@@ -38,9 +38,8 @@ type reminders struct {
 	all []*reminder
 }
 
-// TestRemindersBesideV060 adds, moves, cancels and looks up jobs while workers of both releases run
-// them.
-func TestRemindersBesideV060(t *testing.T) {
+// TestReminders adds, moves, cancels and looks up jobs while workers of both releases run them.
+func TestReminders(t *testing.T) {
 	if os.Getenv("REPLKV_UPGRADE") == "" {
 		t.Skip("set REPLKV_UPGRADE=1 to run this test")
 	}
@@ -49,7 +48,7 @@ func TestRemindersBesideV060(t *testing.T) {
 	t.Logf("seed %d", seed)
 	db := replkvtest.Open(t)
 	r := &reminders{t: t, db: db, q: queue.Queue[string]{Store: db, Prefix: "q/"}, rng: rand.New(rand.NewPCG(seed, 2))}
-	r.old = startProgram(t, db, "jobs", v060)
+	r.old = startProgram(t, db, "jobs", lastRelease)
 	r.old("work")
 	ctx, stop := context.WithCancel(t.Context())
 	var worker sync.WaitGroup

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/testkit/process"
 	"github.com/replkv/replkv/kv"
 )
@@ -20,24 +19,13 @@ import (
 // store. Then members fail, and new clusters are restored from before and after the upgrade. Each
 // step ends with an audit.
 func TestServiceLivesThroughUpgrade(t *testing.T) {
-	t.Parallel()
-	t.Run("v0.5.0", func(t *testing.T) { liveThroughUpgrade(t, v050, 4) })
-	t.Run("v0.6.0", func(t *testing.T) { liveThroughUpgrade(t, v060, 5) })
-	t.Run("v0.7.0", func(t *testing.T) { liveThroughUpgrade(t, v070, 5) })
-	t.Run("v0.8.0", func(t *testing.T) { liveThroughUpgrade(t, v080, 5) })
-	t.Run("v0.9.0", func(t *testing.T) { liveThroughUpgrade(t, v090, 6) })
-}
-
-// liveThroughUpgrade starts from a release with the given format. From format 5 on, the release
-// must also take over all that this one has written before the format is raised.
-func liveThroughUpgrade(t *testing.T, commit string, format uint32) {
-	const newest = uint32(command.NewestFormat)
-	op := newOperator(t, commit)
-	oldApp, nextApp := buildProgram(t, "app", commit), buildProgram(t, "app", checkout)
+	op := newOperator(t)
+	oldApp := buildProgram(t, "app", lastRelease)
+	nextApp := buildProgram(t, "app", checkout)
 	s := newSite(*op, "production")
 	s.open(oldApp)
 	s.carryOn("started")
-	s.awaitFormat(format)
+	s.awaitFormat(servedFormat)
 
 	backup, backedUp := s.backUp()
 	before := time.Now()
@@ -48,29 +36,22 @@ func liveThroughUpgrade(t *testing.T, commit string, format uint32) {
 	}
 	c := s.Members[2]
 	s.replace(c, oldApp)
-	if format < newest {
-		s.refused("unknown to c", s.next, "upgrade", "-e", s.Members[0].Addr)
-	}
 	s.command(s.next, "member", "lead", c.ID)
 	s.carryOn("went back with c, which leads")
 	s.replace(c, nextApp)
 	s.carryOn("rolled out again")
 
-	var restores []restore
-	if format >= uint32(command.Format5) {
-		restores = s.goBack(oldApp, format)
-		for _, m := range s.Members {
-			s.replace(m, nextApp)
-		}
-		s.carryOn("rolled out after all had gone back")
+	restores := s.goBack(oldApp)
+	var unreplaced, replaced kv.Revision // before and after the last member's restart
+	for _, m := range s.Members {
+		unreplaced = s.revision()
+		s.replace(m, nextApp)
+		replaced = s.revision()
 	}
-
-	s.awaitFormat(format)
-	unraised := s.revision()
+	s.carryOn("rolled out after all had gone back")
+	s.awaitFormat(servedFormat)
 	s.until(raised, s.next, "upgrade")
-	raisedBy := s.revision()
-	s.carryOn("raised the format")
-	s.must(offers(s.db).Build(t.Context())) // as the changelog asks
+	s.carryOn("ran replkv upgrade")
 
 	leader, followers := s.roles()
 	leader.Kill()
@@ -89,9 +70,9 @@ func liveThroughUpgrade(t *testing.T, commit string, format uint32) {
 	s.carryOn("made the wiped member the leader")
 
 	restores = append(restores, []restore{
-		{"archive-before", s.next, nextApp, format, moment{before, before}, []string{s.archive, "--at", before.Format(time.RFC3339Nano)}},
-		{"archive-after", s.next, nextApp, newest, moment{after, after}, []string{s.archive, "--at", after.Format(time.RFC3339Nano)}},
-		{"backup-with-old-release", s.old, oldApp, format, backedUp, []string{backup}},
+		{"archive-before", s.next, nextApp, moment{before, before}, []string{s.archive, "--at", before.Format(time.RFC3339Nano)}},
+		{"archive-after", s.next, nextApp, moment{after, after}, []string{s.archive, "--at", after.Format(time.RFC3339Nano)}},
+		{"backup-with-old-release", s.old, oldApp, backedUp, []string{backup}},
 	}...)
 	s.endTraffic()
 
@@ -102,7 +83,7 @@ func liveThroughUpgrade(t *testing.T, commit string, format uint32) {
 	}
 
 	s.finalAudit()
-	s.wantExpiryAcross("raising the format", unraised, raisedBy)
+	s.wantExpiryAcross("the end of the rollout", unreplaced, replaced)
 	s.until("member "+wiped.ID+": passed", s.next, "scrub", wiped.ID)
 	for successor, rev := range restored {
 		successor.finalAudit()
@@ -122,7 +103,7 @@ func (s *site) backUp() (string, moment) {
 
 // goBack returns all members and their workers to the old release. The results restore, with that
 // release, a backup and an archive that this one has written.
-func (s *site) goBack(oldApp string, format uint32) []restore {
+func (s *site) goBack(oldApp string) []restore {
 	backup, backedUp := s.backUp()
 	at := time.Now()
 	for _, m := range s.Members {
@@ -130,8 +111,8 @@ func (s *site) goBack(oldApp string, format uint32) []restore {
 		s.carryOn("went back with " + m.ID)
 	}
 	return []restore{
-		{"new-backup-with-old-release", s.old, oldApp, format, backedUp, []string{backup}},
-		{"new-archive-with-old-release", s.old, oldApp, format, moment{at, at}, []string{s.archive, "--at", at.Format(time.RFC3339Nano)}},
+		{"new-backup-with-old-release", s.old, oldApp, backedUp, []string{backup}},
+		{"new-archive-with-old-release", s.old, oldApp, moment{at, at}, []string{s.archive, "--at", at.Format(time.RFC3339Nano)}},
 	}
 }
 
@@ -157,7 +138,6 @@ type restore struct {
 	name    string
 	release release
 	app     string
-	format  uint32 // which the restored cluster must have
 	moment  moment
 	source  []string // arguments of "replkv restore"
 }
@@ -190,7 +170,7 @@ func (s *site) restore(r restore) (*site, kv.Revision) {
 	next.must(err)
 	next.open(r.app)
 	next.carryOn("restored")
-	next.awaitFormat(r.format)
+	next.awaitFormat(servedFormat)
 	next.endTraffic()
 	return next, rev
 }

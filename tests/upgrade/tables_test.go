@@ -56,9 +56,9 @@ func startProgram(t *testing.T, db *replkv.DB, name, commit string) func(words .
 	}
 }
 
-// TestIndexesBesideFormat2 shares a table between the library of v0.1.0, a program that declares
+// TestSharedIndexes shares a table between the library of the last release, a program that declares
 // the same index, and one that does not.
-func TestIndexesBesideFormat2(t *testing.T) {
+func TestSharedIndexes(t *testing.T) {
 	if os.Getenv("REPLKV_UPGRADE") == "" {
 		t.Skip("set REPLKV_UPGRADE=1 to run this test")
 	}
@@ -66,14 +66,13 @@ func TestIndexesBesideFormat2(t *testing.T) {
 	db := replkvtest.Open(t)
 	ctx := t.Context()
 	seed := sweep.Seed()
-	old := startProgram(t, db, "tables", format2)
+	old := startProgram(t, db, "tables", lastRelease)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	model := map[string]string{}
 	without := kv.IndexedTable[string]{Store: db, Prefix: "t/"}
 	with := without
 	with.Indexes = []kv.Index[string]{{Name: "x", Values: strings.Fields}}
-	// oldFinds reports whether the index is ready for the earlier release.
-	oldFinds := func(value string) bool {
+	bothFind := func(value string) {
 		want := slices.DeleteFunc(slices.Sorted(maps.Keys(model)), func(key string) bool { return model[key] != value })
 		var keys []string
 		for e, err := range with.Find(ctx, "x", kv.Key(value)) {
@@ -81,13 +80,11 @@ func TestIndexesBesideFormat2(t *testing.T) {
 			keys = append(keys, e.Key)
 		}
 		got := old("x find", value)
-		if !slices.Equal(keys, want) || got != fmt.Sprint(want) && !strings.Contains(got, "index is not ready") {
-			t.Fatalf("seed %d: the value %s has the keys %v, but this release finds %v, and the earlier one %s", seed, value, want, keys, got)
+		if !slices.Equal(keys, want) || got != fmt.Sprint(want) {
+			t.Fatalf("seed %d: the value %s has the keys %v, but this release finds %v, and the last one %s", seed, value, want, keys, got)
 		}
-		return got == fmt.Sprint(want)
 	}
 	must(t, with.Build(ctx))
-	ready := map[bool]int{}
 	for range 300 {
 		key, value := fmt.Sprint("k", rng.IntN(8)), fmt.Sprint("v", rng.IntN(3))
 		var err error
@@ -110,16 +107,13 @@ func TestIndexesBesideFormat2(t *testing.T) {
 			err = table.Build(ctx)
 		}
 		if err != nil || answer != "[]" {
-			t.Fatalf("seed %d: a write or Build returned %v in this release and %s in the earlier one, want nil and []",
+			t.Fatalf("seed %d: a write or Build returned %v in this release and %s in the last one, want nil and []",
 				seed, err, answer)
 		}
-		ready[oldFinds(value)]++
-	}
-	if len(ready) != 2 {
-		t.Errorf("seed %d: ready or not: %v", seed, ready)
+		bothFind(value)
 	}
 
-	// A record is marked after the earlier release's Build has passed it.
+	// A record is marked after the last release's Build has passed it.
 	w := without.BulkWriter(ctx)
 	for i := range 300 {
 		key := fmt.Sprintf("m%03d", i)
@@ -128,35 +122,35 @@ func TestIndexesBesideFormat2(t *testing.T) {
 	}
 	must(t, w.Flush())
 	if got := old("x build m299"); got != "paused" {
-		t.Fatalf(`the earlier release's Build up to m299 answered %q, want "paused"`, got)
+		t.Fatalf(`the last release's Build up to m299 answered %q, want "paused"`, got)
 	}
 	_, err := without.Set(ctx, "a", "late")
 	must(t, err)
 	model["a"] = "late"
 	old("go on")
-	if oldFinds("late"); with.Build(ctx) != nil || !oldFinds("late") {
-		t.Error("after this release's Build, the index is not ready for the earlier one")
-	}
+	bothFind("late")
+	must(t, with.Build(ctx))
+	bothFind("late")
 
 	// A Build that finds duplicates leaves nothing in the way.
 	_, err = with.Set(ctx, "b", "late")
 	must(t, err)
 	with.Indexes = append(with.Indexes, kv.Index[string]{Name: "unique", Unique: true, Values: strings.Fields})
 	if err, got := with.Build(ctx), old("x delete b"); kv.HTTPStatus(err) != 409 || got != "[]" {
-		t.Errorf("Build has returned %v, and the earlier release's write %s", err, got)
+		t.Errorf("Build has returned %v, and the last release's write %s", err, got)
 	}
 }
 
-// TestV060IndexesEmptiedTable lets this release write to a table whose index was never built. Once
-// the table is empty, the first record of v0.6.0 must make the index ready.
-func TestV060IndexesEmptiedTable(t *testing.T) {
+// TestIndexOfEmptiedTable lets this release write to a table whose index was never built. Once
+// the table is empty, the first record of the last release must make the index ready.
+func TestIndexOfEmptiedTable(t *testing.T) {
 	if os.Getenv("REPLKV_UPGRADE") == "" {
 		t.Skip("set REPLKV_UPGRADE=1 to run this test")
 	}
 	t.Parallel()
 	db := replkvtest.Open(t)
 	ctx := t.Context()
-	old := startProgram(t, db, "tables", v060)
+	old := startProgram(t, db, "tables", lastRelease)
 	_, err := kv.Table[string]{Store: db, Prefix: "t/"}.Set(ctx, "a", "v")
 	must(t, err)
 	table := kv.IndexedTable[string]{Store: db, Prefix: "t/", Indexes: []kv.Index[string]{{Name: "x", Values: strings.Fields}}}
@@ -164,7 +158,7 @@ func TestV060IndexesEmptiedTable(t *testing.T) {
 	must(t, err)
 	for _, step := range [][2]string{{"x delete a", "[]"}, {"x delete b", "[]"}, {"x set c v", "[]"}, {"x find v", "[c]"}} {
 		if got := old(step[0]); got != step[1] {
-			t.Fatalf("v0.6.0 answers %q with %s, want %s", step[0], got, step[1])
+			t.Fatalf("the last release answers %q with %s, want %s", step[0], got, step[1])
 		}
 	}
 }

@@ -12,19 +12,11 @@ import (
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 
-func TestRolloutWithVotersFromFormat3(t *testing.T) { rollOutWithVoters(t, format3) }
-func TestRolloutWithVotersFromFormat4(t *testing.T) { rollOutWithVoters(t, format4) }
-func TestRolloutWithVotersFromV050(t *testing.T)    { rollOutWithVoters(t, v050) }
-func TestRolloutWithVotersFromV060(t *testing.T)    { rollOutWithVoters(t, v060) }
-func TestRolloutWithVotersFromV070(t *testing.T)    { rollOutWithVoters(t, v070) }
-func TestRolloutWithVotersFromV080(t *testing.T)    { rollOutWithVoters(t, v080) }
-func TestRolloutWithVotersFromV090(t *testing.T)    { rollOutWithVoters(t, v090) }
-
-// rollOutWithVoters replaces the replicas of an earlier release with empty ones of this release,
-// and those with empty ones of the earlier release again. Like a Deployment, it stops an old
-// replica as soon as a new one passes /readyz.
-func rollOutWithVoters(t *testing.T, commit string) {
-	op := newOperator(t, commit)
+// TestRolloutWithVoters replaces the replicas of the last release with empty ones of this release,
+// and those with empty ones of the last release again. Like a Deployment, it stops an old replica
+// as soon as a new one passes /readyz.
+func TestRolloutWithVoters(t *testing.T) {
+	op := newOperator(t)
 	c, err := process.NewCluster(t.TempDir(), strings.Fields("a b c d e f g h i")...)
 	if err != nil {
 		t.Fatal(err)

@@ -1,5 +1,5 @@
 // Command jobs uses a queue through the endpoint in its argument. It answers each line of its input
-// with one line. A line has a verb and its argument. The test builds it with an earlier release.
+// with one line. A line has a verb and its argument. The test builds it with the last release.
 package main
 
 import (

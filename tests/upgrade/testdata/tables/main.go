@@ -1,6 +1,6 @@
 // Command tables uses an IndexedTable through the endpoint in its argument. It answers each line of
 // its input with one line. A line has the index that the program declares, a verb, and its
-// arguments. The test builds it with an earlier release.
+// arguments. The test builds it with the last release.
 package main
 
 import (
