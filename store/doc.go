@@ -1,8 +1,8 @@
 // Package store is replkv's state machine. It is a multi-version map on top of Pebble that applies
 // the commands in internal/codec/command. It does not depend on raft or gRPC.
 //
-// This package exports only what package replkv needs. A program that imports it works with every
-// later release; see docs/upgrading.md.
+// This package exports only what package replkv needs. Its API may change in any release, but the
+// data that it stores opens in every later release; see docs/upgrading.md.
 //
 // Apply takes log entries in index order. It assigns each operation its revision and writes one row
 // per change, ordered by revision. It commits these rows in a single Pebble batch, together with

@@ -18,5 +18,7 @@
 // To read the source, start with config.go and transport.go. Then follow a request through
 // append.go, stream.go, peer.go, server.go, server_stream.go, identity.go and validate.go.
 //
-// A program that imports this package works with every later release; see docs/upgrading.md.
+// A program that calls [New] with Config.Insecure, or uses package memnet, keeps working with the
+// next release, or the changelog has the upgrade step. The rest of the API may change in any
+// release; see docs/upgrading.md.
 package transport

@@ -49,7 +49,8 @@
 // s390x. raft-boltdb also reports metrics to the global sink of armon/go-metrics, which discards
 // them unless the application sets one.
 //
-// A program that imports this package works with every later release, and so do its files; see
+// A program that uses this package as documented keeps working with the next release, or the
+// changelog has the upgrade step. The log's file opens in every later release; see
 // docs/upgrading.md.
 //
 // If a damaged file of boltlog makes bolt panic, Windows cannot delete that file until the process ends.

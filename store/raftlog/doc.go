@@ -12,6 +12,6 @@
 // A disk error is final: every later write returns it until the log is reopened. If the disk hangs,
 // the failed log's goroutines and open files remain until the process exits.
 //
-// A program that imports this package works with every later release; see docs/upgrading.md.
-// docs/internals/format.md describes its on-disk format.
+// Except for [ErrStalled] and package logtest, the API may change in any release. The log's files
+// open in every later release; see docs/upgrading.md. docs/internals/format.md describes them.
 package raftlog
