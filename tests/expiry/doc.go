@@ -1,5 +1,5 @@
-// Package expiry gives the same random calls to clusters of the formats 4 to 6, and to clusters
-// that are upgraded halfway. It compares their keys, leases and events with one model, through
+// Package expiry gives random calls to new clusters, and to clusters whose data has an older
+// format. It compares their keys, leases and events with one model, through
 // crashes, snapshots and restores, in virtual time.
 //
 // REPLKV_EXHAUSTIVE=1 tries fresh seeds, and REPLKV_EXPIRY_SEEDS=first:count chooses them. A seed

@@ -24,7 +24,7 @@ const (
 )
 
 // TestOneUpgrade is the quick tier's sample.
-func TestOneUpgrade(t *testing.T) { play(t, 0, command.Format4, command.NewestFormat) }
+func TestOneUpgrade(t *testing.T) { play(t, 2, command.Format4) }
 
 func TestSeeds(t *testing.T) {
 	sweep.Heavy(t)
@@ -35,14 +35,10 @@ func TestSeeds(t *testing.T) {
 		}
 	}
 	for seed := first; seed < first+count; seed++ {
-		formats := [][2]replkv.Format{{4, 4}, {5, 5}, {6, 6}, {4, 5}}
-		if seed%3 == 0 {
-			formats = append(formats, [2]replkv.Format{3, 6})
-		}
-		for _, f := range formats {
-			t.Run(fmt.Sprintf("seed %d, format %d to %d", seed, f[0], f[1]), func(t *testing.T) {
+		for _, from := range []replkv.Format{2 + replkv.Format(seed%2), 4, 5, command.NewestFormat} {
+			t.Run(fmt.Sprintf("seed %d, from format %d", seed, from), func(t *testing.T) {
 				t.Parallel()
-				play(t, seed, f[0], f[1])
+				play(t, seed, from)
 			})
 		}
 	}
@@ -82,10 +78,10 @@ type run struct {
 	ctx context.Context
 	rng *rand.Rand // no draw depends on the store's answers, so each format gets the same calls
 
-	c               *cluster.Cluster
-	format, release replkv.Format // the cluster's format, and the newest one that starting members know
-	wallClock       bool
-	through         int // the member that gets the calls
+	c         *cluster.Cluster
+	format    replkv.Format // the one to which starting members raise the cluster
+	wallClock bool
+	through   int // the member that gets the calls
 
 	seen      replkv.Revision // the model has the events up to here
 	lastGrant *lease
@@ -93,9 +89,9 @@ type run struct {
 	notes     []string
 }
 
-func play(t *testing.T, seed uint64, from, to replkv.Format) {
+func play(t *testing.T, seed uint64, from replkv.Format) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &run{t: t, ctx: t.Context(), rng: rand.New(rand.NewPCG(seed, 0)), format: from, release: from, wallClock: seed%2 == 1}
+		r := &run{t: t, ctx: t.Context(), rng: rand.New(rand.NewPCG(seed, 0)), format: from, wallClock: seed%2 == 1}
 		r.model = model{map[string]item{}, map[*lease]bool{}, map[replkv.LeaseID]*lease{}, map[string]replkv.LeaseID{}}
 		r.newCluster()
 		defer r.close()
@@ -103,15 +99,15 @@ func play(t *testing.T, seed uint64, from, to replkv.Format) {
 		r.seen = r.db().Status().Revision
 		r.check(r.table().Build(r.ctx))
 
-		r.playHalf()
-		r.do("roll out", func(r *run) { r.rollOut(to) })
-		for range 3 {
-			r.do("keep alive before the upgrade", onAnyLease((*run).keepAlive))
-			r.pass(time.Second, callTime)
-		}
-		if seed%4 < 2 {
+		switch {
+		case from >= command.Format5:
+			r.playHalf()
+			r.do("roll out", (*run).rollOut)
+		case seed%4 < 2:
+			r.writeOldData()
 			r.do("upgrade", (*run).upgrade)
-		} else {
+		default:
+			r.writeOldData()
 			r.do("upgrade and crash", (*run).upgradeAndCrash)
 		}
 		r.playHalf()
@@ -138,6 +134,14 @@ func (r *run) playHalf() {
 	}
 }
 
+// writeOldData makes only writes, which take less than the shortest TTL together. A member that is
+// kept below format 5 ends no leases, and answers no calls about them.
+func (r *run) writeOldData() {
+	for range 40 {
+		pick(r, (*run).set, (*run).set, (*run).add, (*run).txn, (*run).setRecord, (*run).grant)(r)
+	}
+}
+
 func (r *run) do(name string, do func(*run)) {
 	r.through = r.rng.IntN(members)
 	r.note("%s, through member %d in format %d", name, r.through, r.format)
@@ -151,12 +155,12 @@ func (r *run) do(name string, do func(*run)) {
 func (r *run) newCluster() {
 	r.c = cluster.New(members)
 	r.c.Config = func(_ int, cfg *replkv.Config) {
-		cfg.WallClockTTL = r.wallClock
+		cfg.WallClockTTL = r.wallClock && r.format >= command.Format5 // see writeOldData
 		cfg.ElectionTimeout = 2 * time.Second
 		cfg.TrailingLogBytes = 1
 	}
 	r.c.Edges = func(_ int, e *hook.Edges) {
-		e.NewestFormat = r.release
+		e.ServedFormat = r.format
 		e.TrailingLogs = 4
 	}
 	for i := range members {

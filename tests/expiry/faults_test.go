@@ -17,21 +17,22 @@ const (
 	planned loss = iota
 	crashed
 	restored
+	converted // it has stopped or crashed before the leases of keys with a TTL were on disk
 )
 
 // mayAdd returns by how much the loss of a leader may extend a lease, according to
 // docs/internals/requests.md.
 func (r *run) mayAdd(l *lease, how loss, downtime time.Duration) time.Duration {
-	onDisk := r.format >= command.Format5 && !l.granted
+	onDisk := !l.granted && how != converted
 	switch {
 	case onDisk && r.wallClock && how != restored:
 		return rounding
 	case how == planned:
 		return downtime
+	case how == converted: // the members of writeOldData do not record how long that has taken
+		return downtime + ttls[0]
 	case l.kept && !onDisk:
 		return downtime + min(l.ttl, max(time.Minute, l.ttl/2))
-	case r.format < command.Format4:
-		return downtime + min(l.ttl, max(time.Minute, l.ttl/10))
 	}
 	return downtime + min(l.ttl, time.Minute)
 }
@@ -102,18 +103,25 @@ func (r *run) restore() {
 	})
 }
 
-// rollOut restarts each member with the release of a format.
-func (r *run) rollOut(format replkv.Format) {
-	r.release = format
+// rollOut restarts one member after the other with this release.
+func (r *run) rollOut() {
+	r.format = command.ServedFormat
 	for i := range members {
 		r.loseLeader(planned, func() { r.check(r.c.Stop(i)) })
 	}
 }
 
-// upgrade raises the format to that of the release. That must not change the time of any lease.
+// upgrade stops all members, and starts them with this release.
 func (r *run) upgrade() {
-	r.check(r.db().Upgrade(r.ctx))
+	r.loseLeader(converted, r.stopForUpgrade)
 	r.awaitConversion()
+}
+
+func (r *run) stopForUpgrade() {
+	for i := range members {
+		r.check(r.c.Stop(i))
+	}
+	r.format = command.ServedFormat
 }
 
 // upgradeAndCrash has more leases than two entries convert, and crashes after the first of these
@@ -128,27 +136,22 @@ func (r *run) upgradeAndCrash() {
 			ops = append(ops, op)
 		}
 		r.commit(ops...)
-		r.pass(0, callTime)
 	}
-	leader := r.leader()
-	victims := pick(r, []int{leader}, r.c.Up())
-	r.loseLeader(crashed, func() {
-		db := r.c.DB(leader)
-		done := make(chan error, 1)
-		go func() { done <- db.Upgrade(r.ctx) }()
-		inMemory := hook.Inspect(db).LeasesInMemory
-		for began := time.Now(); r.format < r.release && inMemory() >= txns*keys; time.Sleep(latency / 2) {
-			if time.Since(began) > time.Minute {
-				r.t.Fatalf("no lease was converted; Upgrade returns %v", <-done)
+	all := pick(r, false, true)
+	r.loseLeader(converted, func() {
+		r.stopForUpgrade()
+		for i := range members {
+			r.check(r.c.Open(i))
+		}
+		leader := r.awaitFirstConversion(txns * keys)
+		if left := hook.Inspect(r.c.DB(leader)).LeasesInMemory(); left < keys {
+			r.t.Fatalf("the crash comes too late: only %d leases are left to convert", left)
+		}
+		for i := range members {
+			if all || i == leader {
+				r.c.Crash(i)
 			}
 		}
-		if r.format < r.release && inMemory() < keys {
-			r.t.Fatalf("the crash comes too late: only %d leases are left to convert", inMemory())
-		}
-		for _, i := range victims {
-			r.c.Crash(i)
-		}
-		<-done // the crash may have interrupted it
 	})
 	r.awaitConversion()
 	for i := range txns { // a sample is left to expire
@@ -157,12 +160,21 @@ func (r *run) upgradeAndCrash() {
 	}
 }
 
-// awaitConversion waits until only leases from Grant are in memory, if the release has format 5.
-func (r *run) awaitConversion() {
-	r.format = r.release
-	if r.format < command.Format5 {
-		return
+// awaitFirstConversion returns the leader as soon as it has raised the format, and has fewer than
+// these leases in memory.
+func (r *run) awaitFirstConversion(leases int) (leader int) {
+	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(latency / 2) {
+		i, ok := r.c.LeaderNow()
+		if ok && r.c.DB(i).Status().Format == r.format && hook.Inspect(r.c.DB(i)).LeasesInMemory() < leases {
+			return i
+		}
 	}
+	r.t.Fatal("no lease was converted")
+	return 0
+}
+
+// awaitConversion waits until only leases from Grant are in memory.
+func (r *run) awaitConversion() {
 	granted := 0
 	for l := range r.leases {
 		if l.granted {

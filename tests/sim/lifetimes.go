@@ -47,7 +47,7 @@ func (n *nemesis) outlast(ctx context.Context) error {
 	if n.voters() > len(n.lineUp()) || n.voters() < 3 {
 		return nil // it cannot afford a restart
 	}
-	if rng.IntN(8) == 0 && n.c.DB(n.c.Up()[0]).Status().Format >= 4 {
+	if rng.IntN(8) == 0 {
 		ttl, crashes = 3*crashAdds, 1
 	}
 	open, err := n.leaseKeys(ctx, rng, ttl)

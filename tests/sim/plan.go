@@ -26,7 +26,7 @@ type plan struct {
 	remote    bool          // half of the clients are remote
 	resets    bool          // a proxy resets their calls
 	rollout   bool          // the cluster begins with the old release and is upgraded
-	oldFormat replkv.Format // the newest format that the old release knows
+	newFormat bool          // the old release does not know the newest format
 	grows     bool          // the cluster begins with one member
 	late      bool          // every member is late at times
 	workloads []string
@@ -58,7 +58,7 @@ const (
 	streamLayers
 	streamResets
 	streamPeaks
-	streamOldFormat
+	streamNewFormat
 )
 
 func newPlan(cfg Config) (plan, error) {
@@ -107,7 +107,7 @@ func newPlan(cfg Config) (plan, error) {
 		p.entries = 32 + rng.Uint64N(16)
 	}
 	p.rollout = rng.IntN(3) == 0
-	p.oldFormat = pick[replkv.Format](cfg.random(streamOldFormat), 1, 1, 3, 4, 4)
+	p.newFormat = cfg.random(streamNewFormat).IntN(2) == 0
 	p.grows = rng.IntN(4) == 0
 	p.late = rng.IntN(3) == 0
 	layers := cfg.random(streamLayers)
@@ -123,8 +123,8 @@ func newPlan(cfg Config) (plan, error) {
 func pick[T any](rng *rand.Rand, of ...T) T { return of[rng.IntN(len(of))] }
 
 func (p *plan) String() string {
-	return fmt.Sprintf("%d members, faults %q, election %v, snapshot after %d bytes, trailing %d bytes and %d entries, history %v, delay <%v, sync %v, pause <%v, remote clients %v, resets %v, rollout %v (from format %d), grows %v, late %v, workloads %v",
-		p.members, p.profile.name, p.election, p.snapshot, p.trailing, p.entries, p.history, p.delay, p.sync, p.pause, p.remote, p.remote && p.resets, p.rollout, p.oldFormat, p.grows, p.late, p.workloads)
+	return fmt.Sprintf("%d members, faults %q, election %v, snapshot after %d bytes, trailing %d bytes and %d entries, history %v, delay <%v, sync %v, pause <%v, remote clients %v, resets %v, rollout %v (new format %v), grows %v, late %v, workloads %v",
+		p.members, p.profile.name, p.election, p.snapshot, p.trailing, p.entries, p.history, p.delay, p.sync, p.pause, p.remote, p.remote && p.resets, p.rollout, p.newFormat, p.grows, p.late, p.workloads)
 }
 
 // configure sets the parameters that all members have in common.

@@ -8,18 +8,24 @@ import (
 	"sync"
 	"time"
 
-	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/codec/command"
 )
 
-// rollout upgrades a cluster of format 1, 3 or 4 while the nemesis causes its faults. An old member
-// is one that appears as a release of that format (see hook.Edges). The rollout restarts members
-// with the new release, rolls some back, and tries to raise the format, also too early.
+// oldFormat is the format in which a rollout begins.
+const oldFormat = command.NewestFormat - 1
+
+// rollout upgrades a cluster while the nemesis causes its faults. It restarts members with the new
+// release, rolls some back, and tries to raise the format, also too early.
+//
+// With plan.newFormat, the old release does not know the newest format, so only Upgrade raises it.
+// Otherwise both releases know it, and the new one raises it by itself.
 type rollout struct {
 	n   *nemesis
 	rng *rand.Rand
 
 	old      map[int]bool // which members will be old at their next start
-	tried    bool         // the format may have been raised, so no member may be rolled back
+	tried    bool         // the cluster may have a format that the old release does not know
 	finished bool
 	calls    sync.WaitGroup
 }
@@ -34,6 +40,16 @@ func (o *rollout) startsOld(i int) bool {
 		o.old[i] = i < o.n.c.Founded || o.rng.IntN(2) == 0
 	}
 	return o.old[i]
+}
+
+// disguise makes a member appear as the old or the new release.
+func (o *rollout) disguise(e *hook.Edges, old bool) {
+	switch p := o.n.r.plan; {
+	case old && p.newFormat:
+		e.NewestFormat = oldFormat
+	case old, p.rollout && p.newFormat:
+		e.ServedFormat = oldFormat
+	}
 }
 
 // schedule plans the next step.
@@ -71,10 +87,10 @@ func (o *rollout) restart(i int, old bool) {
 	o.n.open(i)
 }
 
-// raise tries to raise the format through member i, and to use it.
+// raise tries to raise the format through member i.
 func (o *rollout) raise(i int) {
-	o.tried = true
 	r, db := o.n.r, o.n.c.DB(i)
+	o.tried = r.plan.newFormat
 	o.calls.Go(func() {
 		before := db.Status().Format
 		err := db.Upgrade(context.Background())
@@ -82,13 +98,8 @@ func (o *rollout) raise(i int) {
 		switch {
 		case err != nil:
 			r.count(countNotRaised)
-		case before <= r.plan.oldFormat:
+		case before <= oldFormat:
 			r.count(countRaised)
-		}
-	})
-	o.calls.Go(func() {
-		if id, err := db.Grant(context.Background(), 2*replkv.MaxLeaseTTL); err == nil {
-			_ = db.Revoke(context.Background(), id) // the lease does no harm if it stays
 		}
 	})
 }
@@ -96,7 +107,7 @@ func (o *rollout) raise(i int) {
 // check fails the run if an old member has applied a format that it does not know.
 func (o *rollout) check() {
 	for _, i := range o.n.c.Up() {
-		if format := o.n.c.DB(i).Status().Format; format > o.n.r.plan.oldFormat && o.n.members[i].life.old {
+		if format := o.n.c.DB(i).Status().Format; o.n.r.plan.newFormat && format > oldFormat && o.n.members[i].life.old {
 			o.n.r.fail("%s runs the old release in a cluster of format %d", o.n.c.Members[i].ID, format)
 		}
 	}
@@ -109,7 +120,7 @@ func (o *rollout) end() {
 }
 
 // complete upgrades the rest of a cluster whose faults have ended. Every cluster must then reach
-// the newest format, unless it lists a member that never ran.
+// the newest format, unless that needs Upgrade, and the cluster lists a member that never ran.
 func (o *rollout) complete(ctx context.Context) error {
 	o.check()
 	c := o.n.c
@@ -120,6 +131,12 @@ func (o *rollout) complete(ctx context.Context) error {
 	}
 	if err := o.n.ready(); err != nil {
 		return err
+	}
+	if !o.n.r.plan.newFormat {
+		if format := c.DB(c.Up()[0]).Status().Format; format != command.NewestFormat {
+			return fmt.Errorf("a cluster of the new release is ready in format %d", format)
+		}
+		return nil
 	}
 	if len(o.n.table()) > len(c.Up()) {
 		return nil

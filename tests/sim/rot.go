@@ -27,7 +27,7 @@ func rotKey(k int) string { return fmt.Sprint("rot/", k) }
 func (n *nemesis) rot() error {
 	n.rng = n.r.cfg.random(streamRot)
 	voters := n.lineUp()
-	if n.rng.IntN(2) == 0 || len(voters) < 3 || len(voters) < n.voters() || n.c.DB(voters[0]).Status().Format < 2 {
+	if n.rng.IntN(2) == 0 || len(voters) < 3 || len(voters) < n.voters() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)

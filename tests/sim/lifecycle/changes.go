@@ -112,9 +112,6 @@ func (s *site) addPod(within time.Duration, format replkv.Format) *machine {
 // abortRollout brings this release to some members, gives up in the middle of the next one, and goes back.
 func (s *site) abortRollout() {
 	how, size, format := s.anySignal(), len(s.machines), replkv.Format(0)
-	if s.autoUpgrade { // there would be no way back
-		format = s.format
-	}
 	done := s.dice.intN(size)
 	s.renew(how, format, s.machines[:done]...)
 	if s.pods() {
@@ -152,11 +149,7 @@ func (s *site) upgrade() {
 	s.rollOutFormat(0, s.anySignal())
 	s.await("the new format", func() bool {
 		m := pick(s.dice, s.machines...)
-		if !m.serves() {
-			return false
-		}
-		seen, p := &m.volume.seen, m.process
-		return seen.Format == seen.NewestFormat || !s.autoUpgrade && p.db.Load().Upgrade(p.ctx) == nil
+		return m.serves() && m.volume.seen.Format == m.volume.seen.NewestFormat
 	})
 }
 

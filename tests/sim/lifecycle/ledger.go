@@ -55,9 +55,8 @@ func isArchived(w *write) bool { return w.archived != "" }
 
 // ledger records the writes and what was promised about them, and judges data. It is safe for concurrent use.
 type ledger struct {
-	site    *site
-	noTTLs  atomic.Bool
-	repeats bool // "Below format 4, a second restore of the same backup repeats the revisions of the first"
+	site   *site
+	noTTLs atomic.Bool
 
 	mu      sync.Mutex // protects the fields below, and those of the writes
 	writes  []*write
@@ -73,7 +72,6 @@ type ledger struct {
 func newLedger(s *site) *ledger {
 	return &ledger{
 		site:    s,
-		repeats: s.format == 3,
 		exposed: map[lineage]bool{},
 		trusted: map[lineage]time.Time{},
 		known:   map[lineage]bool{},
@@ -135,7 +133,7 @@ func (l *ledger) acknowledge(a answer, history lineage) {
 	l.site.Count(countWrites)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.binds && !l.repeats && !l.known[history] && a.returned <= l.highest && a.revision == 0 {
+	if l.binds && !l.known[history] && a.returned <= l.highest && a.revision == 0 {
 		l.site.fail("revisions have fallen", "a new history has returned %d, after %d", a.returned, l.highest)
 	}
 	l.known[history], l.highest = true, max(l.highest, a.returned)

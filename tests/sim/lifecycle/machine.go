@@ -1,7 +1,6 @@
 package lifecycle
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -174,9 +173,6 @@ func (s *site) reap(m *machine) {
 	case p.fate == exited:
 		if m.exits++; m.exits < 3 {
 			s.Note("%s exits: %v", m.id, p.err)
-		}
-		if errors.Is(p.err, replkv.ErrFormatTooNew) { // the rollout that has raised the format goes on
-			m.format = s.format
 		}
 		down += min(time.Duration(m.exits)*2*second, 30*second)
 	case p.signal == "" && s.clustered() && s.dice.percent(25): // the others may replace it meanwhile

@@ -67,12 +67,6 @@ func situations() []situation {
 			remedy: (*site).emptyAll,
 		},
 		{
-			name:   "a founder was recovered before its cluster had a format",
-			page:   "known-issues.md#a-crash-in-a-stores-first-moments",
-			holds:  func(s *site, m *machine) bool { return s.branched && m.serves() && m.volume.seen.Format == 1 },
-			remedy: func(s *site, m *machine) { s.Note("Upgrade returns %v", m.process.db.Load().Upgrade(m.process.ctx)) },
-		},
-		{
 			name:   "a member with old data after a restore",
 			page:   "troubleshooting.md#an-automatic-restore-needs-help",
 			holds:  func(s *site, m *machine) bool { return m.away && s.lacksQuorum(m) && s.hasLeaderBeside(m) },

@@ -24,7 +24,7 @@ type settings struct {
 	voters, spares int
 	disks          bool // a directory outlasts a planned stop
 	archive        archive.Config
-	format         replkv.Format // the newest one that the deployed release knows; 0 means this release
+	format         replkv.Format // the one to which the deployed release raises a cluster; 0 means this release
 	autoUpgrade    bool
 	wallClockTTL   bool
 	shortLog       bool // a new member needs a snapshot, as in a large store
@@ -107,7 +107,7 @@ func newSettings(d *dice) settings {
 		shape:        pick(d, single, single, single, byList, byList, byName, byName, byName),
 		voters:       1,
 		disks:        d.percent(35),
-		format:       pick[replkv.Format](d, 0, 0, 0, 0, 3, 4, 5),
+		format:       pick[replkv.Format](d, 0, 0, 0, 0, 5, 5, 5),
 		autoUpgrade:  d.percent(30),
 		wallClockTTL: d.percent(30),
 		shortLog:     d.percent(50),

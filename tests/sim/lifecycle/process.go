@@ -159,7 +159,7 @@ func edgesOf(m *machine, fs disk.FS) hook.Edges {
 	return hook.Edges{
 		FS:           fs,
 		SegmentBytes: segmentBytes,
-		NewestFormat: m.format,
+		ServedFormat: m.format,
 	}
 }
 
