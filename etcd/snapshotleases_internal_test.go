@@ -57,10 +57,6 @@ func TestSnapshotHasTheLeasesOfTTLs(t *testing.T) {
 		want[item.Lease] = 3600
 	}
 	s := &afterFreeze{Store: bridge.Of(db), then: func(f bridge.Frozen) bridge.Frozen {
-		//lint:ignore SA1019 released versions of this module call it
-		if all := f.Leases(); len(all) != 2 {
-			t.Errorf("the leases are %+v", all)
-		}
 		if _, err := db.Delete(t.Context(), "ends"); err != nil {
 			t.Error(err)
 		}

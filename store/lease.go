@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -125,56 +124,6 @@ func (s *Store) countLeases(t *leasetable.Table, onDisk int64) {
 	if own := *hidden.Of(&s.opts); own != nil {
 		own.Promised.Store(margin.Promised(t.Granted()))
 	}
-}
-
-// WithLeases calls fn with all leases. Options.OnLease is not called while fn is running. fn must
-// not call the store, and must not keep or change the map. The map is a copy, which takes time and memory for each lease.
-// It is complete under the same condition as the result of Leases.
-func (s *Store) WithLeases(fn func(map[kv.LeaseID]Lease)) {
-	t := s.leases()
-	t.Lock()
-	defer t.Unlock()
-	all := make(map[kv.LeaseID]Lease, t.Len())
-	for l := range t.All() {
-		all[l.ID] = leaseFromTable(l)
-	}
-	s.visitDiskLeases(func(l Lease) { all[l.ID] = l })
-	fn(all)
-}
-
-// visitDiskLeases is for methods that return no error. readLeases reports damage to the store.
-func (s *Store) visitDiskLeases(visit func(Lease)) {
-	if hidden.Of(s).OnDisk.Load() == 0 {
-		return
-	}
-	_ = s.readLeases(func(r *leaseReader) error {
-		return visitLeases(r.from, row.SpaceDiskLease, 0, func(l Lease) bool {
-			visit(l)
-			return true
-		})
-	})
-}
-
-// Leases returns all leases, sorted by id. Their remaining times are as of the newest entry. From format 5 on, those of
-// keys with a TTL are read from the disk, so they are missing if the store is closed or cannot be read.
-func (s *Store) Leases() (out []Lease) {
-	if n := s.LeaseCount(); n > 0 {
-		out = make([]Lease, 0, n+n/16) // before the lock, for which apply waits
-	}
-	t := s.leases()
-	t.Lock()
-	st := s.State()
-	for l := range t.All() {
-		out = append(out, leaseFromTable(l))
-	}
-	t.Unlock()
-	s.visitDiskLeases(func(l Lease) { out = append(out, l) })
-	for i := range out {
-		l := &out[i]
-		l.Remaining, *l.since() = st.clock().Left(l.Remaining, *l.since()), 0
-	}
-	slices.SortFunc(out, func(a, b Lease) int { return cmp.Compare(a.ID, b.ID) })
-	return slices.CompactFunc(out, func(a, b Lease) bool { return a.ID == b.ID }) // one may have moved to the disk meanwhile
 }
 
 // LeaseCount returns the number of leases.

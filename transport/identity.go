@@ -34,17 +34,6 @@ const (
 // maxStarts limits the length of Identity.Starts.
 const maxStarts = 64
 
-// SetCluster changes the cluster ID and the index of the configuration that added this member. A
-// new member learns both from the response to its Join.
-func (t *Transport) SetCluster(id [16]byte, since uint64) {
-	t.UpdateIdentity(func(s *Identity) { s.Cluster, s.Since = id, since })
-}
-
-// SetStarts sets Identity.Starts in the identity that this member sends.
-func (t *Transport) SetStarts(starts []Start) {
-	t.UpdateIdentity(func(s *Identity) { s.Starts = starts })
-}
-
 // UpdateIdentity changes the identity that this member sends. change must not block, and must leave From as it is.
 //
 // Deprecated: only replkv itself needs it.

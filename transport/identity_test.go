@@ -111,13 +111,13 @@ func TestMissingOrTornIdentity(t *testing.T) {
 	})
 }
 
-func TestSetCluster(t *testing.T) {
+func TestUpdateIdentity(t *testing.T) {
 	bubble(t, func(t *testing.T, n *memnet.Network) {
 		a, b := start(t, n, "a", func(c *Config) { c.Cluster = [16]byte{} }), start(t, n, "b", withHandler)
 		if _, _, err := a.Confirm(t.Context(), "b", "b:1", 1); !errors.Is(err, kv.ErrNoLeader) {
 			t.Fatal(err)
 		}
-		a.SetCluster(b.cfg.Cluster, 1)
+		a.UpdateIdentity(func(id *Identity) { id.Cluster, id.Since = b.cfg.Cluster, 1 })
 		if _, _, err := a.Confirm(t.Context(), "b", "b:1", 1); err != nil {
 			t.Fatal(err)
 		}

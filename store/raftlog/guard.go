@@ -195,9 +195,6 @@ func (g *Guard) Start(fn func() error) error {
 // the store, such as a failure of the state machine.
 func (g *Guard) Fail(err error) { g.failed.fail(err) }
 
-// Failed returns a channel that is closed on the first fatal error.
-func (g *Guard) Failed() <-chan struct{} { return g.failed.ch }
-
 // Err returns the fatal error, or nil.
 func (g *Guard) Err() error { return g.failed.err() }
 

@@ -112,27 +112,6 @@ func (r *reading) read(index uint64) ([][]byte, error) {
 	return rows, nil
 }
 
-// Verify reads all entries and returns kv.ErrCorrupt if any of them is damaged. A damaged
-// entry does not put the log into a failed state. Call Verify after Open and before starting raft.
-func (l *Log) Verify() error {
-	if !l.gate.Enter() {
-		return ErrClosed
-	}
-	defer l.gate.Leave()
-	first, _ := l.bounds()
-	var b []byte
-	for _, s := range l.mu.segments {
-		var err error
-		if b, err = s.readFile(b); err == nil {
-			err = s.checkFrom(max(first, s.first), b)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // BytesFrom returns the approximate size of the entries from index onwards, which is 33 bytes for
 // each entry, plus Data and Extensions. It returns 0 if the log is closed.
 func (l *Log) BytesFrom(index uint64) int64 {

@@ -92,10 +92,6 @@ func (h TestHooks) PretendFull() {
 	h.x.mu.young.bytes = h.x.mu.limit
 }
 
-// TakeCacheOf makes the index use the cached keys of another index. tools/mutate uses it to inject
-// that bug.
-func (h TestHooks) TakeCacheOf(other *Index) { h.x.mu.memory = other.mu.memory }
-
 // CacheRead caches a version as if a reader had loaded it from disk. rotations is
 // TestStats.Rotations at the time when that read began.
 func (h TestHooks) CacheRead(key string, v *row.Version, value []byte, rotations int) {
