@@ -19,11 +19,15 @@ import (
 // is final, and the data written to w is then unusable. If ctx has no deadline, the backup may take
 // any amount of time, but each part must arrive within RequestTimeout. Errors from w are wrapped.
 func (c *Client) Backup(ctx context.Context, w io.Writer, opts ...kv.ReadOption) (int64, error) {
+	read, err := c.readToProto(ctx, readOptions(opts))
+	if err != nil {
+		return 0, err
+	}
 	s := newStream[replkvv1.BackupResponse](ctx, c, "Backup")
 	defer s.close()
 	written := int64(0)
-	err := s.open(func(ctx context.Context, rpc services) (grpc.ServerStreamingClient[replkvv1.BackupResponse], error) {
-		return rpc.Backup(ctx, &replkvv1.BackupRequest{Read: readToProto(readOptions(opts))})
+	err = s.open(func(ctx context.Context, rpc services) (grpc.ServerStreamingClient[replkvv1.BackupResponse], error) {
+		return rpc.Backup(ctx, &replkvv1.BackupRequest{Read: read})
 	})
 	for ; err == nil && s.msg != nil; err = s.next() {
 		n, werr := w.Write(s.msg.GetData())
