@@ -83,8 +83,7 @@ func (db *DB) TimeToLive(ctx context.Context, id LeaseID, opts ...LeaseOption) (
 	if err != nil {
 		return LeaseInfo{}, err
 	}
-	local, _ := db.leaseInMemory(id) // a leader that does not know format 5 does not report the kind
-	leasemove.ReportKind(opts, leasemove.KindOf(s.Own || local.Own))
+	leasemove.ReportKind(opts, leasemove.KindOf(s.Own))
 	info := LeaseInfo{ID: id, TTL: s.TTL, Remaining: s.Remaining}
 	if !o.Keys {
 		return info, nil
@@ -98,7 +97,7 @@ func (db *DB) TimeToLive(ctx context.Context, id LeaseID, opts ...LeaseOption) (
 	return info, nil
 }
 
-// leaseInMemory finds a lease from Grant in this member's state, and below format 5 any lease.
+// leaseInMemory finds a lease from Grant in this member's state, or an old one that awaits its conversion.
 func (db *DB) leaseInMemory(id LeaseID) (leasetable.Lease, bool) {
 	table := &hidden.Of(db.state).Table
 	table.Lock()

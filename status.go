@@ -16,7 +16,7 @@ type Status struct {
 	ID, Addr string
 	Cluster  [16]byte // ID of the cluster; zero until this member has joined one
 	// Lineage names the history of this member's data. A cluster that is founded again has the same ID, but
-	// another lineage. It is zero below format 3.
+	// another lineage.
 	Lineage    [16]byte
 	Role       string // "leader", "follower", "candidate" or "stopped"
 	LeaderID   string // "" if no leader is known
@@ -123,7 +123,7 @@ type MemberStatus struct {
 	// many entries it is missing. Both are set only on the leader.
 	MatchIndex, Lag uint64
 	// Version and NewestFormat are as in Status, as the member has last reported them. They are zero if
-	// it has not been heard from since Open. A release of format 1 reports no version.
+	// it has not been heard from since Open.
 	Version      string
 	NewestFormat Format
 	// Zone is the member's Config.Zone. The leader knows those of all members, but a follower may know only its own.

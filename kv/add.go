@@ -15,8 +15,7 @@ type Adder interface {
 	//
 	// The value is an int64 in decimal, as strconv.FormatInt writes it: without spaces, a plus sign
 	// or leading zeros. A key that does not exist counts as 0. Add changes nothing and returns
-	// ErrNotInteger if the key has any other value, and ErrOverflow if the sum is not an int64. In
-	// a cluster of format 1, it returns ErrUpgradeNeeded.
+	// ErrNotInteger if the key has any other value, and ErrOverflow if the sum is not an int64.
 	//
 	// An existing key keeps its lease and its remaining time. The options TTL and WithLease apply
 	// only if Add creates the key. Conditions and ReturnPrevTo are refused with ErrInvalidArgument:

@@ -58,7 +58,7 @@ func IfMembership(index uint64) MemberOption {
 }
 
 // AsSpare makes AddNonvoter mark the member as a spare, also if it is already a non-voter. The leader
-// may then promote it to replace a dead voter; see replkv.Config.ReplaceAfter. It needs format 2.
+// may then promote it to replace a dead voter; see replkv.Config.ReplaceAfter.
 func AsSpare() MemberOption { return memberOption(func(o *MemberOptions) { o.Spare = true }) }
 
 // MemberOptionsOf combines options.

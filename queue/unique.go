@@ -27,11 +27,9 @@ import (
 // unique jobs. Transactions that call EnqueueIn with one busy key conflict and run again, which can
 // take seconds with dozens of callers.
 //
-// Workers of v0.8.0 and earlier may run two such jobs at once. A job that such a release has put
-// back, retried or rescheduled does not count as waiting until its next attempt.
-//
 // The caller must be allowed to read the queue's "waiting/", and to read and write its "unique/". If
-// a caller of Retry or Reschedule may not write the latter, it acts like such an earlier release.
+// a caller of Retry or Reschedule may not write the latter, the job does not count as waiting until
+// its next attempt.
 //
 // If you also pass Dedup, that is checked first, and can drop the request.
 func Unique(key string) Option {

@@ -11,12 +11,10 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// keyRelease is the metadata key of a Release. It accompanies every identity. It is a separate key
-// because releases of format 1 ignore unknown keys, but refuse an identity with more fields.
+// keyRelease is the metadata key of a Release. It accompanies every identity.
 const keyRelease = keyPrefix + "release"
 
-// Release describes the code that a member runs. It is zero for a member that does not send it,
-// which knows format 1 at most.
+// Release describes the code that a member runs. It is zero for a member that does not send it.
 type Release struct {
 	Format  kv.Format // the newest format that it knows
 	Version string    // for operators; may be ""

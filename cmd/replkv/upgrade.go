@@ -11,8 +11,9 @@ func (a *app) upgradeCommand() *cobra.Command {
 	return withClient(patience, &cobra.Command{
 		Use: "upgrade", Args: cobra.NoArgs,
 		Short: "Raise the cluster's format once all members run the new release",
-		Long: `Raise the cluster's format to the newest one that its members know. This enables the features of
-that format. It cannot be undone: older releases then refuse the data and new backups, and cannot join.
+		Long: `Raise the cluster's format to the newest one that its members know. Only a format that the previous
+release does not know needs this, because the leader raises older ones by itself. It cannot be undone: the
+previous release then refuses the data and new backups, and cannot join.
 
 First restart the members with the new release, one at a time, and take a backup. Every member must
 be running, including the non-voters.`,

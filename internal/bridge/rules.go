@@ -14,7 +14,7 @@ import (
 
 // This file passes on the rules and helpers that the other modules share with this one.
 
-// These limit the keys of one lease, and their total size, from format 2 on.
+// These limit the keys of one lease, and their total size.
 const (
 	MaxLeaseKeys     = command.MaxLeaseKeys2
 	MaxLeaseKeyBytes = command.MaxLeaseKeyBytes2

@@ -67,7 +67,7 @@ type KVClient interface {
 	// but they need not all use the same revision.
 	GetMany(ctx context.Context, in *GetManyRequest, opts ...grpc.CallOption) (*GetManyResponse, error)
 	Set(ctx context.Context, in *SetRequest, opts ...grpc.CallOption) (*SetResponse, error)
-	// Add adds to the number in a key. It needs format 2. It fails with NOT_INTEGER if
+	// Add adds to the number in a key. It fails with NOT_INTEGER if
 	// the value is not an int64 in decimal, and with OVERFLOW if the sum is not an int64.
 	Add(ctx context.Context, in *AddRequest, opts ...grpc.CallOption) (*AddResponse, error)
 	Delete(ctx context.Context, in *DeleteRequest, opts ...grpc.CallOption) (*DeleteResponse, error)
@@ -272,7 +272,7 @@ type KVServer interface {
 	// but they need not all use the same revision.
 	GetMany(context.Context, *GetManyRequest) (*GetManyResponse, error)
 	Set(context.Context, *SetRequest) (*SetResponse, error)
-	// Add adds to the number in a key. It needs format 2. It fails with NOT_INTEGER if
+	// Add adds to the number in a key. It fails with NOT_INTEGER if
 	// the value is not an int64 in decimal, and with OVERFLOW if the sum is not an int64.
 	Add(context.Context, *AddRequest) (*AddResponse, error)
 	Delete(context.Context, *DeleteRequest) (*DeleteResponse, error)

@@ -16,7 +16,7 @@ import (
 type Kind uint8
 
 const (
-	Unknown Kind = iota // a server or an export of a release before format 5 does not say it
+	Unknown Kind = iota // an export of a release before v0.6.0 does not say it
 	Granted
 	Own // kv.TTL has created it
 )
@@ -41,8 +41,7 @@ type Lister interface {
 }
 
 // Recreate makes Grant create a lease like that of kv.TTL, of whose TTL only Remaining is left. The
-// lease also ends when its last key leaves. Grant fails with kv.ErrUpgradeNeeded below format 5,
-// and with kv.ErrInvalidArgument on a server that does not know that format.
+// lease also ends when its last key leaves.
 type Recreate struct{ Remaining time.Duration }
 
 // ApplyGrant implements kv.GrantOption.

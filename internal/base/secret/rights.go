@@ -59,7 +59,7 @@ func (r *Rights) WhyRefused(now time.Time) string {
 	if now.After(r.Expires) {
 		return r.Expired().Error()
 	}
-	return fmt.Sprintf("the member did not accept the credential %s: it may refuse that name, lack the secret that issued it, or run a release before v0.3.0; its log says why", r.Name)
+	return fmt.Sprintf("the member did not accept the credential %s: it may refuse that name, or lack the secret that issued it; its log says why", r.Name)
 }
 
 // Expired returns the error for a use after Expires.

@@ -59,7 +59,7 @@ func (w *Warner) Leases(n int) {
 	}
 	if name, limit := w.process.tight(w.sizes, n); name != "" {
 		w.warned = n
-		w.log.Warn("leases bring this member near its memory limit; raise the limit, lower CacheBytes, or use shorter TTLs; from format 5 on (DB.Upgrade), only leases from Grant take memory",
+		w.log.Warn("leases bring this member near its memory limit; raise the limit, lower CacheBytes, or use the option TTL instead of Grant",
 			"leases", n, "cache_bytes", w.sizes.Cache, "limit", name, "limit_bytes", limit)
 	}
 }

@@ -21,7 +21,7 @@ func (c *Condition) Encode(resp *peerpb.CompareResponse) {
 		resp.Problem = cmp.Or(resp.Why, resp.Dispute)
 	}
 	resp.Recorded = c.Recorded.Encode()
-	if c.Recorded.IsOpen() { // v0.2.0 does not read the record
+	if c.Recorded.IsOpen() {
 		resp.Problem = cmp.Or(resp.Problem, "a dispute is open: "+c.Recorded.Text)
 	}
 }

@@ -22,9 +22,8 @@ import (
 //
 // Invariant: it only chooses when an election begins, which cannot affect raft's safety.
 //
-// The finding that the leader is gone travels in distrust's RPC, but in its own field. A member of
-// v0.3.0 would otherwise count it towards a refusal and a probation. Such a member reports no
-// finding.
+// The finding that the leader is gone travels in distrust's RPC, but in its own field, so that it
+// does not count towards a refusal and a probation.
 //
 // The election takes a round trip and 8 to 11 syncs: the term and the vote go to the log and then
 // to the floor file, and a voter also stores the candidate's ID. The syncs cannot be combined. raft

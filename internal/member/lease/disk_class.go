@@ -102,7 +102,7 @@ func (c *class) dueAt(now uint64) uint64 {
 
 // limit returns how much work the next round may have. All calls wait for a round, so it stays
 // small, and the Pacer slows the writers. But that fails if calls arrive independently of each
-// other, or come from members of v0.6.0. The excess then passes what a Pacer allows, and the rounds
+// other. The excess then passes what a Pacer allows, and the rounds
 // grow with it.
 //
 // Rounds beyond longWork slow every writer, because apply runs one entry at a time. They come only

@@ -6,8 +6,8 @@
 //   - Leases from Grant hold locks and sessions. They are few and are kept alive often, so a
 //     keep-alive should cost no write. The leader times them in memory (memory_*.go).
 //   - Each key with a TTL has a lease too, which the field Own marks. There can be millions, and
-//     few are ever kept alive, so they should cost no memory, and no time in an election. From
-//     format 5 on, they are timed on disk (disk_*.go).
+//     few are ever kept alive, so they should cost no memory, and no time in an election. They
+//     are timed on disk (disk_*.go).
 //
 // Both engines propose their work in rounds. A round takes at most one raft entry, and its size is
 // limited, so that writes continue while many leases expire. Its work is the number of its leases,
@@ -37,8 +37,8 @@
 // A lease is idle if it has had no keep-alive in this term, and no decision about it is open. The
 // Lessor keeps only a small timer for an idle lease (memory_idle.go).
 //
-// Below format 5, the Lessor also times the keys with a TTL. It moves their leases to the disk once
-// the format has been raised (memory_format4.go).
+// Data from below format 5 also has the leases of keys with a TTL in memory. The Lessor moves them to
+// the disk, and times them until then (memory_format4.go).
 //
 // # Leases on disk
 //

@@ -161,7 +161,6 @@ func (n *Table) FoundAt(id, addr string) bool {
 
 // Runs records the release that a member has reported for itself.
 func (n *Table) Runs(id string, r transport.Release) {
-	r.Format = max(r.Format, command.Format1) // such a release sends none
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	x := n.of(id)

@@ -75,7 +75,7 @@ func (s *leaseServer) TimeToLive(ctx context.Context, req *replkvv1.TimeToLiveRe
 		return nil, notDone("TimeToLive", err)
 	}
 	out := leaseToProto(&info, kind)
-	if n := proto.Size(out); n > maxMessageBytes { // possible in format 2
+	if n := proto.Size(out); n > maxMessageBytes {
 		return nil, notDone("TimeToLive", fmt.Errorf("%w: the lease has %d keys, so the response of %d bytes exceeds the message limit of %d bytes", kv.ErrTooLarge, len(info.Keys), n, maxMessageBytes))
 	}
 	return out, nil

@@ -27,6 +27,7 @@ const (
 	ProblemNoMajority ProblemKind = 7 // voters have yielded their votes, and the leader serves no calls until more members vote
 )
 
+// The command and the status page look for storesNothing in a verdict; see AboutRoom.
 const (
 	storesNothing = " stores no entries, because it waits for a repair and its disk is full"
 	fewStore      = "too few voters store entries"

@@ -106,7 +106,7 @@ func (s *Survey) clusterOf(table *replkvv1.StatusResponse) *cluster {
 			c.strangers[res.GetAddress()] = FaultOtherLineage
 		case id != "":
 			c.strangers[res.GetAddress()] = FaultOtherCluster
-		case max(res.GetNewestFormat(), 1) < table.GetFormat():
+		case res.GetNewestFormat() < table.GetFormat():
 			c.strangers[res.GetAddress()] = FaultOldRelease
 		default:
 			c.strangers[res.GetAddress()] = FaultEmpty

@@ -144,34 +144,18 @@ func TestLeaseBetweenPages(t *testing.T) {
 	})
 }
 
-// withoutRecreate answers as an older server or format does.
-type withoutRecreate struct {
-	kv.Store
-	refusal error
-}
-
-func (s withoutRecreate) Grant(ctx context.Context, ttl time.Duration, opts ...kv.GrantOption) (kv.LeaseID, error) {
-	if _, ok := leasemove.RecreateIn(opts); ok && s.refusal != nil {
-		return 0, s.refusal
-	}
-	return s.Store.Grant(ctx, ttl, opts...)
-}
-
 func TestImportFallsBackToGrant(t *testing.T) {
 	text := ttlLines(7, "a") + ttlLines(8, "b")
 	for _, c := range []struct {
-		text    string
-		refusal error
-		want    string
+		text string
+		want string
 	}{
-		{strings.ReplaceAll(text, `"wholeTtlMs":3600000,"leaseKind":"ttl",`, ""), nil, "the input does not say"},
-		{text, kv.ErrUpgradeNeeded, "replkv upgrade"},
-		{text, kv.ErrInvalidArgument, "the server runs a release before"},
-		{strings.ReplaceAll(text, "3600000", "3600000000"), nil, "above 30 days"},
+		{strings.ReplaceAll(text, `"wholeTtlMs":3600000,"leaseKind":"ttl",`, ""), "the input does not say"},
+		{strings.ReplaceAll(text, "3600000", "3600000000"), "above 30 days"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			db := replkvtest.Client(t, replkvtest.Open(t))
-			notes := importText(t, &Loader{DB: withoutRecreate{db, c.refusal}}, c.text, Counts{Written: 2})
+			notes := importText(t, &Loader{DB: db}, c.text, Counts{Written: 2})
 			if l := leaseOfKey(t, db, "b"); strings.Count(notes, c.want) != 1 || l.ID != 8 || l.Kind != leasemove.Granted || l.TTL != time.Minute {
 				t.Errorf("%+v, notes %q, want %q once", l, notes, c.want)
 			}
@@ -255,11 +239,11 @@ func TestImportNoticeNeedsAGrant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := replkvtest.Open(t)
 		importText(t, &Loader{DB: db}, ttlLines(7, "a"), Counts{Written: 1})
-		old := withoutRecreate{db, kv.ErrUpgradeNeeded}
-		if notes := importText(t, &Loader{DB: old}, ttlLines(7, "a"), Counts{Written: 1}); notes != "" {
+		old := strings.NewReplacer(`"wholeTtlMs":3600000,"leaseKind":"ttl",`, "").Replace
+		if notes := importText(t, &Loader{DB: db}, old(ttlLines(7, "a")), Counts{Written: 1}); notes != "" {
 			t.Errorf("the key has kept its lease, but import says: %s", notes)
 		}
-		if notes := importText(t, &Loader{DB: old}, ttlLines(7, "b"), Counts{Written: 1}); !strings.Contains(notes, "from Grant") {
+		if notes := importText(t, &Loader{DB: db}, old(ttlLines(7, "b")), Counts{Written: 1}); !strings.Contains(notes, "from Grant") {
 			t.Errorf("the key has got a granted lease, but import says %q", notes)
 		}
 	})
