@@ -97,14 +97,6 @@ func (db *DB) TimeToLive(ctx context.Context, id LeaseID, opts ...LeaseOption) (
 	return info, nil
 }
 
-// leaseInMemory finds a lease from Grant in this member's state, or an old one that awaits its conversion.
-func (db *DB) leaseInMemory(id LeaseID) (leasetable.Lease, bool) {
-	table := &hidden.Of(db.state).Table
-	table.Lock()
-	defer table.Unlock()
-	return table.Get(id)
-}
-
 // leaseState asks the leader about a lease. Concurrent calls share a request.
 func (db *DB) leaseState(ctx context.Context, name string, id LeaseID, keepAlive bool) (lease.State, error) {
 	err := id.Validate()

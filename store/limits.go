@@ -70,8 +70,8 @@ const MaxSessions = 10_000
 // many keys as one operation may delete.
 const (
 	MaxRangeBytes    = txnlimit.RangeBytes
-	MaxLeaseKeys     = txnlimit.LeaseKeys1
-	MaxLeaseKeyBytes = txnlimit.LeaseKeyBytes1
+	MaxLeaseKeys     = 10_000
+	MaxLeaseKeyBytes = 2 << 20
 
 	maxRangeKeys     = txnlimit.RangeKeys
 	maxResponseBytes = txnlimit.ResponseBytes

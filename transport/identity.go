@@ -79,9 +79,6 @@ func ValidAddr(addr string) bool { return peerlist.SendableAddr(addr) }
 
 // to returns the metadata for an RPC or response to the member with this id.
 func (s *self) to(id string) []string {
-	if s.Release.Format == 0 {
-		return []string{keyIdentity, s.value, keyTo, id}
-	}
 	return []string{keyIdentity, s.value, keyTo, id, keyRelease, s.release}
 }
 

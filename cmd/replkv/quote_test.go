@@ -73,7 +73,7 @@ func TestSuggestedCommands(t *testing.T) {
 		check(add, []string{"nonvoter"}, "true", "-n", text)
 
 		s := newSurvey(0)
-		s.Answers["n"] = &replkvv1.StatusResponse{Id: "n", Address: text}
+		s.Answers["n"] = &replkvv1.StatusResponse{Id: "n", Address: text, AwaitsAdd: true}
 		_, add, _ = strings.Cut(s.report().Next, "run: ")
 		check(add, nil, "n", text)
 

@@ -25,7 +25,7 @@ func threeMembers() *survey {
 	}
 	for _, m := range table {
 		res := &replkvv1.StatusResponse{Id: m.GetId(), Address: m.GetAddress(), Role: "follower", Ready: true, Disk: "ok", MayVote: true,
-			MembershipIndex: 1, StateBytes: 6 << 20, Cluster: []byte("0123456789abcdef"), Version: "v1.2.3"}
+			MembershipIndex: 1, StateBytes: 6 << 20, Cluster: []byte("0123456789abcdef"), Version: "v1.2.3", Health: "healthy"}
 		for _, m := range table {
 			res.Members = append(res.Members, proto.CloneOf(m))
 		}
@@ -50,6 +50,7 @@ func (s *survey) unheard(id string, ago time.Duration) {
 			m.Peer.LastContact = timestamppb.New(m.GetPeer().GetLastContact().AsTime().Add(-ago))
 			m.Peer.LastError = "connection refused"
 			m.Peer.Lag = 5
+			m.Peer.Down = ago > 0
 		}
 	}
 }
@@ -58,6 +59,14 @@ func (s *survey) stuck() {
 	res := s.Answers["2"]
 	res.Health, res.HealthCause = "unavailable", "slow"
 	res.HealthReason, res.HealthAdvice = "writes have been held up for 4s", "check the disks and the network"
+}
+
+// degraded gives a member a verdict, and returns its answer.
+func (s *survey) degraded(id string, cause health.Cause) *replkvv1.StatusResponse {
+	res := s.Answers[id]
+	res.Health = string(health.Degraded)
+	res.HealthCause = string(cause)
+	return res
 }
 
 func (s *survey) noLeader() {
@@ -111,17 +120,17 @@ func TestReport(t *testing.T) {
 			own.Health, own.HealthCause, own.HealthReason, own.HealthAdvice = "degraded", "damage", "000007.blob", "wait for the repair"
 		}, health.ClusterDegraded, "member 1: 000007.blob", "wait for the repair", ""},
 		{"repaired", func(s *survey) { s.Answers["1"].Upkeep = &replkvv1.Upkeep{Kept: []string{"data/kept-7"}} }, health.ClusterHealthy, "all 3 voters", "delete data/kept-7", ""},
-		{"disk", func(s *survey) { s.Answers["2"].Disk = "stalled" }, health.ClusterDegraded, "member 2: its disk is stalled", "replkv member lead", ""},
+		{"disk", func(s *survey) { s.degraded("2", health.CauseDisk).Disk = "stalled" }, health.ClusterDegraded, "member 2: its disk is stalled", "replkv member lead", ""},
 		{"full disk", func(s *survey) {
 			s.Answers["2"].Disk = "full"
-			for _, res := range s.Answers {
-				res.QuotaExceeded = true
+			for id := range s.Answers {
+				s.degraded(id, health.CauseQuota).QuotaExceeded = true
 			}
 		}, health.ClusterDegraded, "writes are refused: the disk of 2 is full", "free space on the disk of 2", "full"},
 		{"election with a loss", func(s *survey) { s.lose("3", 0); s.noLeader() }, health.ClusterNoQuorum, "2 of 3 voters answer, but there is no leader", "start 3 again", ""},
 		{"lags", func(s *survey) { s.Answers["1"].Ready = false }, health.ClusterDegraded, "member 1: it is catching up", "wait until 1", ""},
-		{"quota", func(s *survey) { s.Answers["2"].QuotaExceeded = true }, health.ClusterDegraded, "writes are refused", "replkv compact", ""},
-		{"quota with a loss", func(s *survey) { s.lose("3", 0); s.Answers["2"].QuotaExceeded = true }, health.ClusterDegraded, "2 of 3 voters answer, the next loss stops it; writes are refused", "replkv compact", "DOWN"},
+		{"quota", func(s *survey) { s.degraded("2", health.CauseQuota).QuotaExceeded = true }, health.ClusterDegraded, "writes are refused", "replkv compact", ""},
+		{"quota with a loss", func(s *survey) { s.lose("3", 0); s.degraded("2", health.CauseQuota).QuotaExceeded = true }, health.ClusterDegraded, "2 of 3 voters answer, the next loss stops it; writes are refused", "replkv compact", "DOWN"},
 		{"certificate", func(s *survey) {
 			s.Answers["3"].CertificateExpires = timestamppb.New(time.Now().Add(50 * time.Hour))
 		}, health.ClusterDegraded, "its certificate expires soon", "renew the certificate of 3", "2d"},
@@ -140,7 +149,7 @@ func TestReport(t *testing.T) {
 		}, health.ClusterDegraded, "another cluster also accepts writes: 1 at host1:7000", "stop the members of the other", "2   host2:7000  leader"},
 		{"nothing answers", func(s *survey) { s.lose("1", 0); s.lose("3", 0); s.lose("2", 0) }, health.ClusterNoQuorum, "no member answers: host1:7000: connection refused", "--endpoints", ""},
 		{"not joined", func(s *survey) {
-			s.Answers = map[string]*replkvv1.StatusResponse{"4": {Id: "4", Address: "host4:7000"}}
+			s.Answers = map[string]*replkvv1.StatusResponse{"4": {Id: "4", Address: "host4:7000", AwaitsAdd: true}}
 		}, health.ClusterNoQuorum, "member 4 has not joined", "replkv member add 4 host4:7000", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
 	"github.com/replkv/replkv"
@@ -124,16 +123,6 @@ func TestWhoGetsTheToken(t *testing.T) {
 	if id, err := join(urls); err != nil || Number(id) != added.ID {
 		t.Errorf("an added member: got %s, %v, want %x", id, err, added.ID)
 	}
-}
-
-// oldRelease is the peer port of a member without a roster.
-type oldRelease struct {
-	pb.UnimplementedClusterServer
-	self *pb.Member
-}
-
-func (s oldRelease) MemberList(context.Context, *pb.MemberListRequest) (*pb.MemberListResponse, error) {
-	return &pb.MemberListResponse{Members: []*pb.Member{s.self}}, nil
 }
 
 // A member is removed while it is down, and added again with the same URL and so the same ID. If it

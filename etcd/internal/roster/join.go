@@ -29,7 +29,8 @@ func (r *Roster) Join(ctx context.Context, others []replkv.Member, urls endpoint
 	id = response.Entries.at(response.Members, urls)
 	etcdctl := "etcdctl" + response.endpoints(id)
 	add := fmt.Sprintf("%s member add --peer-urls %s -- %s", etcdctl, bridge.ShellWord(strings.Join(urls.Texts(), ",")), bridge.ShellWord(r.cfg.Name))
-	switch refused := len(response.Members) > 0 && response.TokenHash == [16]byte{}; { // a release without a roster sends neither
+	refused := response.TokenHash == [16]byte{}
+	switch {
 	case id == "" && (response.RequireAdd || r.cfg.RequireAdd):
 		return "", "", fmt.Errorf("the cluster has no member at %s, and authentication is enabled or --require-member-add is set. With your credentials for etcdctl, run: %s", urls, add)
 	case refused && id != "":

@@ -7,7 +7,7 @@ package vacancy
 type Will uint32
 
 const (
-	Unknown   Will = iota // its release does not say
+	Unknown   Will = iota // no member sends it
 	Leads                 // it is the leader
 	Declines              // it may not vote or lead, or is stopping
 	Reluctant             // it avoids leading

@@ -15,8 +15,8 @@ import (
 type Newcomer struct {
 	kv.Member
 	Arrival ArrivalKind
-	// NamesUnknown is true if the replica has not sent its Names, because its release is too old,
-	// or because it joins without resolving any name.
+	// NamesUnknown is true if the replica has not sent its Names, because it joins without
+	// resolving any name.
 	NamesUnknown bool
 	Names        []string // its Settings.Join, or the addresses in its Settings.List
 	SelfResolved bool     // it has found itself when it resolved Names, or may yet do so

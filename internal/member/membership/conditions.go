@@ -34,9 +34,8 @@ func (g *Group) Compare(ctx context.Context, m kv.Member, req *peerpb.CompareReq
 	return resp, err
 }
 
-// Received asks a member which files it has from an unfinished transfer of a state. The result is
-// empty if its release keeps none. The request says what the state that follows is a copy of, and
-// whether it is disputed, because this member may be gone before it is asked.
+// Received asks a member which files it has from an unfinished transfer of a state. The request says
+// what the state that follows is a copy of, and whether it is disputed, because this member may be gone before it is asked.
 func (g *Group) Received(ctx context.Context, id string) ([]byte, error) {
 	for _, m := range g.Members() {
 		if m.ID != id {

@@ -94,16 +94,7 @@ func (g *Group) finishByItself() {
 // askToFinish makes one request. A leader of the previous release refuses it while a member is down,
 // which would stall a rolling upgrade. A voter then asks for the leadership, to raise the format itself.
 func (g *Group) askToFinish() error {
-	ask := func(req *peerpb.ChangeRequest) error {
-		ctx, cancel := context.WithTimeout(g.cfg.Ctx, g.allows(timeouts.Raise)+time.Second)
-		defer cancel()
-		_, err := g.Ask(ctx, req)
-		if err != nil {
-			g.cfg.Logger.Debug("the format cannot be raised yet", "request", req.GetKind(), "error", err)
-		}
-		return err
-	}
-	err := ask(upgradeRequest(g.cfg.ServedFormat))
+	err := g.askForFormat(upgradeRequest(g.cfg.ServedFormat))
 	if !errors.Is(err, kv.ErrUnsafeChange) {
 		g.raising.refusal.Store(nil)
 		return err
@@ -111,7 +102,18 @@ func (g *Group) askToFinish() error {
 	refusal := fmt.Errorf("%w to format %d, but the leader runs an older release, and refuses: %v", kv.ErrUpgradeNeeded, g.cfg.ServedFormat, withoutOutcome(err))
 	g.raising.refusal.Store(&refusal)
 	if self, in := (kv.Membership{Members: g.Members()}).Find(g.cfg.ID); in && !self.Nonvoter {
-		ask(&peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_TRANSFER, Id: g.cfg.ID})
+		g.askForFormat(&peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_TRANSFER, Id: g.cfg.ID})
+	}
+	return err
+}
+
+// askForFormat is like Ask, for a request that is repeated in the background.
+func (g *Group) askForFormat(req *peerpb.ChangeRequest) error {
+	ctx, cancel := context.WithTimeout(g.cfg.Ctx, g.allows(timeouts.Raise)+time.Second)
+	defer cancel()
+	_, err := g.Ask(ctx, req)
+	if err != nil {
+		g.cfg.Logger.Debug("the format cannot be raised yet", "request", req.GetKind(), "error", err)
 	}
 	return err
 }

@@ -165,29 +165,6 @@ func TestImportKeepsALeaseThatItMayNotRenew(t *testing.T) {
 	})
 }
 
-// withoutKind answers as a server before v0.6.0 does.
-type withoutKind struct{ kv.Store }
-
-func (s withoutKind) TimeToLive(ctx context.Context, id kv.LeaseID, _ ...kv.LeaseOption) (kv.LeaseInfo, error) {
-	return s.Store.TimeToLive(ctx, id)
-}
-
-func TestImportRenewsALeaseOfUnknownKind(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		db := replkvtest.Open(t)
-		own := setWithTTL(t, db, "own", time.Hour)
-		granted, err := db.Grant(t.Context(), time.Hour)
-		succeeds(t, err)
-		_, err = db.Set(t.Context(), "lock", nil, kv.WithLease(granted))
-		succeeds(t, err)
-		text := timedLine("own", own, oneDay) + timedLine("lock", granted, oneDay)
-		notes := importText(t, &Loader{DB: withoutKind{db}}, text, Counts{Written: 2})
-		wantNotice(t, notes, `much earlier for the key "lock"`)
-		wantImported(t, db, "own", own, oneDay)
-		wantImported(t, db, "lock", granted, time.Hour)
-	})
-}
-
 func TestRenewalKeepsTheOrderOfAKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := replkvtest.Open(t)
