@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/replkv/replkv"
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/upkeep/health"
@@ -61,12 +62,9 @@ func (s *survey) stuck() {
 	res.HealthReason, res.HealthAdvice = "writes have been held up for 4s", "check the disks and the network"
 }
 
-// degraded gives a member a verdict, and returns its answer.
-func (s *survey) degraded(id string, cause health.Cause) *replkvv1.StatusResponse {
-	res := s.Answers[id]
-	res.Health = string(health.Degraded)
-	res.HealthCause = string(cause)
-	return res
+func (s *survey) exceedsQuota(id string) {
+	s.judges(id, replkv.CauseQuota)
+	s.Answers[id].QuotaExceeded = true
 }
 
 func (s *survey) noLeader() {
@@ -120,17 +118,20 @@ func TestReport(t *testing.T) {
 			own.Health, own.HealthCause, own.HealthReason, own.HealthAdvice = "degraded", "damage", "000007.blob", "wait for the repair"
 		}, health.ClusterDegraded, "member 1: 000007.blob", "wait for the repair", ""},
 		{"repaired", func(s *survey) { s.Answers["1"].Upkeep = &replkvv1.Upkeep{Kept: []string{"data/kept-7"}} }, health.ClusterHealthy, "all 3 voters", "delete data/kept-7", ""},
-		{"disk", func(s *survey) { s.degraded("2", health.CauseDisk).Disk = "stalled" }, health.ClusterDegraded, "member 2: its disk is stalled", "replkv member lead", ""},
+		{"disk", func(s *survey) {
+			s.judges("2", replkv.CauseDisk)
+			s.Answers["2"].Disk = "stalled"
+		}, health.ClusterDegraded, "member 2: its disk is stalled", "replkv member lead", ""},
 		{"full disk", func(s *survey) {
 			s.Answers["2"].Disk = "full"
 			for id := range s.Answers {
-				s.degraded(id, health.CauseQuota).QuotaExceeded = true
+				s.exceedsQuota(id)
 			}
 		}, health.ClusterDegraded, "writes are refused: the disk of 2 is full", "free space on the disk of 2", "full"},
 		{"election with a loss", func(s *survey) { s.lose("3", 0); s.noLeader() }, health.ClusterNoQuorum, "2 of 3 voters answer, but there is no leader", "start 3 again", ""},
 		{"lags", func(s *survey) { s.Answers["1"].Ready = false }, health.ClusterDegraded, "member 1: it is catching up", "wait until 1", ""},
-		{"quota", func(s *survey) { s.degraded("2", health.CauseQuota).QuotaExceeded = true }, health.ClusterDegraded, "writes are refused", "replkv compact", ""},
-		{"quota with a loss", func(s *survey) { s.lose("3", 0); s.degraded("2", health.CauseQuota).QuotaExceeded = true }, health.ClusterDegraded, "2 of 3 voters answer, the next loss stops it; writes are refused", "replkv compact", "DOWN"},
+		{"quota", func(s *survey) { s.exceedsQuota("2") }, health.ClusterDegraded, "writes are refused", "replkv compact", ""},
+		{"quota with a loss", func(s *survey) { s.lose("3", 0); s.exceedsQuota("2") }, health.ClusterDegraded, "2 of 3 voters answer, the next loss stops it; writes are refused", "replkv compact", "DOWN"},
 		{"certificate", func(s *survey) {
 			s.Answers["3"].CertificateExpires = timestamppb.New(time.Now().Add(50 * time.Hour))
 		}, health.ClusterDegraded, "its certificate expires soon", "renew the certificate of 3", "2d"},

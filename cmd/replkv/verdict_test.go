@@ -32,7 +32,10 @@ func TestReportPresentsVerdicts(t *testing.T) {
 		{"leases belong to the cluster", func(s *survey) { s.judges("1", replkv.CauseLeases); s.judges("2", replkv.CauseLeases) }, health.ClusterDegraded, "reason of 2", "advice of 2"},
 		{"an unknown cause", func(s *survey) { s.judges("1", "new") }, health.ClusterDegraded, "reason of 1", "advice of 1"},
 		{"a follower repeats an earlier one", func(s *survey) { s.judges("1", replkv.CauseMember) }, health.ClusterHealthy, "all 3 voters", "nothing"},
-		{"the leader waits longer for a member", func(s *survey) { s.unheard("1", 10*time.Second) }, health.ClusterHealthy, "all 3 voters", "nothing"},
+		{"the leader waits longer for a member", func(s *survey) {
+			s.unheard("1", 10*time.Second)
+			s.Answers["2"].GetMembers()[0].Peer.Down = false
+		}, health.ClusterHealthy, "all 3 voters", "nothing"},
 		{"the leader has given up on a member", func(s *survey) {
 			s.judges("2", replkv.CauseMember)
 			s.Answers["2"].GetMembers()[0].Peer.Down = true
@@ -43,9 +46,6 @@ func TestReportPresentsVerdicts(t *testing.T) {
 		}, health.ClusterHealthy, "all 3 voters", "nothing"},
 	} {
 		s := threeMembers()
-		for _, res := range s.Answers {
-			res.Health = "healthy"
-		}
 		c.change(s)
 		if r := s.report(); r.Health != c.health || !strings.Contains(r.Summary, c.summary) || !strings.Contains(r.Next, c.next) {
 			t.Errorf("%s: %s: %s; next: %s", c.name, r.Health, r.Summary, r.Next)
