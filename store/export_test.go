@@ -2,6 +2,7 @@ package store
 
 import (
 	"cmp"
+	"context"
 	"slices"
 
 	"github.com/replkv/replkv/internal/base/hidden"
@@ -41,4 +42,9 @@ func (s *Store) Leases() (out []Lease) {
 	}
 	slices.SortFunc(out, func(a, b Lease) int { return cmp.Compare(a.ID, b.ID) })
 	return slices.CompactFunc(out, func(a, b Lease) bool { return a.ID == b.ID }) // one may have moved to the disk meanwhile
+}
+
+// Sweep immediately removes all compacted history, and returns once it has been removed.
+func (s *Store) Sweep() error {
+	return s.janitor.ask(context.Background(), func(ctx context.Context, e *database) error { return e.index.Sweep(ctx) })
 }

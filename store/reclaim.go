@@ -22,11 +22,6 @@ func (s *Store) Reclaim(ctx context.Context, part int) error {
 	return s.janitor.ask(ctx, func(ctx context.Context, e *database) error { return e.index.Reclaim(ctx, part) })
 }
 
-// Sweep immediately removes all compacted history, and returns once it has been removed.
-func (s *Store) Sweep() error {
-	return s.janitor.ask(context.Background(), func(ctx context.Context, e *database) error { return e.index.Sweep(ctx) })
-}
-
 // Swept returns the revision up to which this member has removed history. It never exceeds the
 // compacted revision. After a restart, it is 0 until the first removal.
 func (s *Store) Swept() kv.Revision {

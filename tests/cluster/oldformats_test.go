@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -17,6 +18,7 @@ import (
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/testkit/membucket"
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/disk/faultfs"
 )
 
 // These tests give data of older formats to members that nobody tells to upgrade.
@@ -76,8 +78,15 @@ func TestNewClusterNeedsOnlyAMajority(t *testing.T) {
 		if got := c.DB(1).Status().Format; got != command.ServedFormat {
 			t.Errorf("the member is ready in format %d", got)
 		}
+		c.wantFormat(command.ServedFormat)
+		if c.DB(1).Status().Lineage != [16]byte{} {
+			t.Error("the cluster has a lineage, although the last founder may have the data of an earlier one")
+		}
 		c.Restart(2)
 		wantRotation(t, c.DB(2))
+		if c.DB(1).Status().Lineage == [16]byte{} {
+			t.Error("the cluster has no lineage, although all founders have taken part")
+		}
 	})
 }
 
@@ -139,7 +148,9 @@ func TestNonvoterWaitsForTheFormat(t *testing.T) {
 		db := c.DB(nonvoter)
 		wantNotDone(t, errorOf(db.Set(t.Context(), "k", nil)), replkv.ErrUpgradeNeeded, "m2")
 		c.finds(nonvoter, "old")
-		if h := db.Status().Health; h.State != replkv.Unavailable || h.Cause != replkv.CauseFormat || !strings.Contains(h.Advice, "upgrade a voter") {
+		noErrors(t, errorOf(c.Client(nonvoter, 0).Set(t.Context(), "through another member", nil)))
+		wantNotDone(t, errorOf(c.Client(nonvoter).Set(t.Context(), "k", nil)), replkv.ErrNoLeader, "the leader runs an older release")
+		if h := db.Status().Health; h.State != replkv.Unavailable || h.Cause != replkv.CauseFormat || !strings.Contains(h.Advice, "upgrade the voters") {
 			t.Errorf("the verdict is %+v, want unavailable because of the format, with advice", h)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
@@ -152,6 +163,42 @@ func TestNonvoterWaitsForTheFormat(t *testing.T) {
 		wantRotation(t, db)
 		c.Restart(2)
 		c.within(nonvoter, replkv.Healthy, "")
+	})
+}
+
+// A transfer of the leadership stops all writes until its target has caught up.
+func TestVoterCatchesUpBeforeItTakesOver(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var fs *faultfs.FS
+		c := newMixed(t, 5, previousRelease, manual, patient(time.Second), func(c *Cluster) {
+			c.wrap = func(i int, inner disk.FS) disk.FS {
+				if i != 1 {
+					return inner
+				}
+				fs = faultfs.New(inner)
+				return fs
+			}
+		})
+		c.Lead(0)
+		c.Crash(4)
+		c.Stop(1)
+		c.sets(0, "missed", 20, 900<<10)
+		c.other[1] = release{}
+		c.Restart(1)
+		fs.SetFault(faultfs.Slow(800*time.Millisecond, faultfs.Of(faultfs.Sync, "/log/")))
+		for end := time.Now().Add(8 * time.Second); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
+			began := time.Now()
+			if c.writes(2, "k"); time.Since(began) > 300*time.Millisecond {
+				t.Fatalf("a write through another member has taken %v", time.Since(began))
+			}
+		}
+		if behind := c.DB(0).Status().AppliedIndex - c.DB(1).Status().AppliedIndex; behind == 0 {
+			t.Fatal("the voter has caught up too early for this test")
+		}
+		fs.SetFault(nil)
+		c.Restart(4)
+		c.wantFormat(command.ServedFormat)
 	})
 }
 
@@ -213,6 +260,38 @@ func TestOldDataIsRestoredAgain(t *testing.T) {
 			wantRotation(t, c.DB(0))
 			issued = c.revision(0)
 			c.Stop(0)
+		}
+	})
+}
+
+// Such a restore has no branch point, so no new write can be restored until there is a base. The
+// members that join need a while to learn that from a distant archive.
+func TestNoMemberIsReadyWithoutABaseAfterAnOldArchive(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		b := &farBucket{delay: 300 * time.Millisecond}
+		c := newMixed(t, 3, release{knows: command.Format3}, patient(time.Second), WithConfig(func(_ int, cfg *replkv.Config) {
+			cfg.Archive = archive.Config{Bucket: b, RestoreEmpty: true}
+		}))
+		c.writes(0, "old")
+		c.archived()
+		c.usual = release{}
+		b.SetFaults(noBases)
+		c.loseDisks(0, 1, 2)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var wg sync.WaitGroup
+		for i := range 3 {
+			wg.Go(func() {
+				if err := c.DB(i).Ready(ctx); err == nil || !strings.Contains(err.Error(), "no base") {
+					t.Errorf("Ready of member %d returns %v, want an error about the base", i, err)
+				}
+			})
+		}
+		wg.Wait()
+		b.SetFaults(nil)
+		for i := range 3 {
+			noErrors(t, c.DB(i).Ready(t.Context()))
 		}
 	})
 }

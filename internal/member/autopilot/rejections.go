@@ -29,7 +29,7 @@ type PeerRejection struct {
 	// history ID or both have none.
 	Trusted bool
 	// NeverParticipated is true if the peer is listed as an initial member, but has never been
-	// active in this member's cluster, and does not have its history ID.
+	// active in this member's cluster.
 	NeverParticipated bool
 }
 
@@ -50,12 +50,11 @@ func (r *decisionRound) handleRejection(longLeaderless bool) Step {
 	if step, due := r.probeAllAndLeaders(); due {
 		return step
 	}
-	bootstrappedEarly := r.Search == ByAddress && r.Unconfirmed == ""
 	q := r.answers.Inquiry
 	if q == nil {
-		asked := func(p *PeerInfo) bool { return r.sameHistoryAs(p) || (bootstrappedEarly && p.Cluster == r.Cluster) }
-		return Step{Action: AskPeersForRejections, Peers: filterPeers(r.others(), asked)}
+		return Step{Action: AskPeersForRejections, Peers: filterPeers(r.others(), r.sameHistoryAs)}
 	}
+	bootstrappedEarly := r.Search != ByList && r.Unconfirmed == "" && r.Lineage == [16]byte{}
 	v, by := q.decide(r.voters(), longLeaderless, bootstrappedEarly)
 	repeated := v == r.notes.lastOutcome
 	r.notes.lastOutcome = v

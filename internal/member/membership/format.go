@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/remote"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/timeouts"
@@ -27,8 +29,9 @@ import (
 
 // raising is this member's progress towards the served format.
 type raising struct {
-	done    chan struct{}         // closed once the cluster is known to have the format
-	refusal atomic.Pointer[error] // the leader's reason, if it has refused the latest request
+	done    context.Context // ends once a leader has confirmed the format
+	confirm context.CancelFunc
+	refusal atomic.Pointer[error] // the leader's reason while this member can only ask again, or else errNotRaised
 }
 
 // errNotRaised is why writes wait, unless the leader has given a reason.
@@ -48,63 +51,62 @@ func (g *Group) checkRelease(id string, r transport.Release) error {
 // CheckFormat returns nil if a write from now on is applied in the served format or a later one.
 // The error matches kv.ErrUpgradeNeeded if the leader has refused to raise the format.
 func (g *Group) CheckFormat() error {
-	select {
-	case <-g.raising.done: // this member may still be catching up
-		return nil
-	default:
-	}
-	if g.Format() >= g.cfg.ServedFormat {
+	if g.Format() >= g.cfg.ServedFormat || g.raising.done.Err() != nil { // this member may still be catching up
 		return nil
 	}
-	if refusal := g.raising.refusal.Load(); refusal != nil {
-		return *refusal
-	}
-	return errNotRaised
+	return *cmp.Or(g.raising.refusal.Load(), &errNotRaised)
 }
 
-// AwaitFormat is like CheckFormat, but first waits for the format until ctx or limit is done.
+// AwaitFormat is like CheckFormat, but first waits for the format until ctx or limit is done. A remote
+// caller does not wait once the leader has refused, because other members may accept its write.
 func (g *Group) AwaitFormat(ctx, limit context.Context) error {
-	select {
-	case <-g.raising.done:
-	case <-ctx.Done():
-	case <-limit.Done():
+	for {
+		err := g.CheckFormat()
+		if err == nil || ctx.Err() != nil || limit.Err() != nil || (err != errNotRaised && remote.Is(ctx)) {
+			return err
+		}
+		wait.Pause(ctx, g.raising.done.Done(), g.takes(timeouts.PollWaiting))
 	}
-	return g.CheckFormat()
 }
 
 // Unfinished reports whether the cluster has yet to reach the served format, or to name its history.
 func (g *Group) Unfinished() bool { return g.Format() < g.cfg.ServedFormat || g.lacksLineage() }
 
-// finishByItself asks each leader to raise the format and to name the history, until one has done so.
+// finishByItself asks the leader to raise the format and to name the history, until both are done.
 // Followers ask too, because a leader of the previous release serves an older format.
 func (g *Group) finishByItself() {
-	for g.Unfinished() {
+	for (g.Unfinished() || !g.hasLineage()) && g.cfg.Ctx.Err() == nil {
 		leadership := g.cfg.Node.Leadership()
-		if leader, _, _ := g.cfg.Node.Leader(); leader != "" && g.askToFinish() == nil {
-			break
+		if leader, _, _ := g.cfg.Node.Leader(); leader != "" && g.Unfinished() {
+			g.askToFinish()
 		}
 		wait.Pause(g.cfg.Ctx, leadership.Done(), g.takes(timeouts.Round))
-		if g.cfg.Ctx.Err() != nil {
-			return
-		}
 	}
-	close(g.raising.done)
+	g.noteRefusal(nil)
 }
 
 // askToFinish makes one request. A leader of the previous release refuses it while a member is down,
 // which would stall a rolling upgrade. A voter then asks for the leadership, to raise the format itself.
-func (g *Group) askToFinish() error {
+// It must have caught up, because the leader accepts no writes during a transfer.
+func (g *Group) askToFinish() {
 	err := g.askForFormat(upgradeRequest(g.cfg.ServedFormat))
+	if err == nil {
+		g.raising.confirm()
+	}
 	if !errors.Is(err, kv.ErrUnsafeChange) {
-		g.raising.refusal.Store(nil)
-		return err
+		g.noteRefusal(nil)
+		return
 	}
-	refusal := fmt.Errorf("%w to format %d, but the leader runs an older release, and refuses: %v", kv.ErrUpgradeNeeded, g.cfg.ServedFormat, withoutOutcome(err))
-	g.raising.refusal.Store(&refusal)
-	if self, in := (kv.Membership{Members: g.Members()}).Find(g.cfg.ID); in && !self.Nonvoter {
-		g.askForFormat(&peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_TRANSFER, Id: g.cfg.ID})
+	takeOver := &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_TRANSFER, Id: g.cfg.ID}
+	if !g.cfg.Node.IsVoter(g.cfg.ID) || !g.works() || g.askForFormat(takeOver) != nil {
+		g.noteRefusal(fmt.Errorf("%w to format %d, but the leader runs an older release, and refuses: %v", kv.ErrUpgradeNeeded, g.cfg.ServedFormat, withoutOutcome(err)))
 	}
-	return err
+}
+
+// noteRefusal records and logs the leader's refusal, or with nil, its end.
+func (g *Group) noteRefusal(err error) {
+	g.raising.refusal.Store(new(cmp.Or(err, errNotRaised)))
+	g.cfg.Failing.Report("this member accepts no writes", err)
 }
 
 // askForFormat is like Ask, for a request that is repeated in the background.

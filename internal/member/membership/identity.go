@@ -108,16 +108,9 @@ func (g *Group) Reached(id string, err error) {
 	} else {
 		g.note(id, err)
 	}
-	if refusesDirectory(why) || (errors.Is(why, kv.ErrWrongCluster) && g.foundedWithout(id)) {
+	if refusesDirectory(why) {
 		g.standing.change(func(s *autopilot.Standing) { s.Suspected = true })
 	}
-}
-
-// foundedWithout reports whether this member and id are initial members of a cluster that began
-// empty, and id has never taken part in that cluster.
-func (g *Group) foundedWithout(id string) bool {
-	row, _ := g.cfg.Dir.State.Member(id)
-	return g.cfg.Dir.Identity.Recorded().Since == 1 && row.Added == 1 && row.Incarnation == [16]byte{}
 }
 
 func refusesDirectory(err error) bool {

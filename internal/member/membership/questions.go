@@ -193,8 +193,9 @@ func (s *discovery) met(addr string, x greeting) {
 // inquire asks members whether this one still belongs to the cluster.
 func (s *discovery) inquire(peers []autopilot.PeerInfo) {
 	g, q := s.g, new(autopilot.RejectionPoll)
-	s.answers.Inquiry, s.asked = q, g.cfg.Dir.Identity.Recorded().Incarnation
-	for _, x := range wait.All(peers, func(p autopilot.PeerInfo) autopilot.PeerRejection { return s.refusalOf(&p) }) {
+	recorded := g.cfg.Dir.Identity.Recorded()
+	s.answers.Inquiry, s.asked = q, recorded.Incarnation
+	for _, x := range wait.All(peers, func(p autopilot.PeerInfo) autopilot.PeerRejection { return s.refusalOf(&p, recorded.Since) }) {
 		if x.Err != nil && !slices.ContainsFunc(q.Rejections, func(y autopilot.PeerRejection) bool { return y.By == x.By }) {
 			q.Rejections = append(q.Rejections, x)
 		}
@@ -204,20 +205,14 @@ func (s *discovery) inquire(peers []autopilot.PeerInfo) {
 	q.AcceptedByLeader = !byLeader && (len(q.Rejections) > 0 || g.standing.get().Doubt != nil) && g.works()
 }
 
-// refusalOf returns what a member says about this one. Its Err is nil if the member accepts it.
-func (s *discovery) refusalOf(p *autopilot.PeerInfo) autopilot.PeerRejection {
+// refusalOf returns what a member says about this one, whose directory has been a member since the
+// given index. Its Err is nil if the member accepts it.
+func (s *discovery) refusalOf(p *autopilot.PeerInfo, since uint64) autopilot.PeerRejection {
 	g := s.g
-	x := autopilot.PeerRejection{By: p.ID}
-	x.NeverParticipated = g.foundedWithout(p.ID) && (p.Lineage == [16]byte{} || p.Lineage != g.Lineage())
-	if !g.related(s.identities[p.At]) { // its word does not count, but its lineage proves that it has data
-		if x.NeverParticipated {
-			x.Err = fmt.Errorf("%w: %s has another lineage", kv.ErrStaleIdentity, p.ID)
-		}
-		return x
-	}
-	x.Voter = g.cfg.Node.IsVoter(p.ID)
-	x.Leads = p.Leader.ID == p.ID
-	x.Trusted = p.Lineage == g.Lineage() && g.CheckPeer(s.identities[p.At]) == nil
+	row, _ := g.cfg.Dir.State.Member(p.ID)
+	x := autopilot.PeerRejection{By: p.ID, Voter: g.cfg.Node.IsVoter(p.ID), Leads: p.Leader.ID == p.ID,
+		Trusted:           p.Lineage == g.Lineage() && g.CheckPeer(s.identities[p.At]) == nil,
+		NeverParticipated: row.Added == since && row.Incarnation == [16]byte{}}
 	if x.Err = withoutOutcome(g.ask(p.ID, p.At)); x.Err != nil || !x.Leads {
 		return x
 	}

@@ -174,7 +174,7 @@ func (w *world) removeAll(prefix string) kv.Revision {
 func (w *world) compact(rev kv.Revision) {
 	w.t.Helper()
 	w.apply(command.NoSession, &command.Op{Kind: command.Compact, Revision: uint64(rev)})
-	if err := w.s.Sweep(); err != nil {
+	if err := w.s.Reclaim(context.Background(), 0); err != nil {
 		w.t.Fatal(err)
 	}
 }

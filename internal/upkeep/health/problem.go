@@ -28,12 +28,7 @@ const (
 )
 
 // The command and the status page look for storesNothing in a verdict; see AboutRoom.
-const (
-	storesNothing = " stores no entries, because it waits for a repair and its disk is full"
-	fewStore      = "too few voters store entries"
-	fewVoters     = "too few members vote"
-	oneZone       = "one zone holds a majority of the votes"
-)
+const storesNothing = " stores no entries, because it waits for a repair and its disk is full"
 
 func otherProblem(format string, args ...any) Problem {
 	return Problem{Kind: ProblemOther, Text: fmt.Sprintf(format, args...)}

@@ -33,7 +33,7 @@ func (l *Leading) roomProblem(down []string) (problem Problem) {
 		}
 	}
 	if problem.Text != "" && !storing.HasQuorum() {
-		problem.Kind, problem.Text = ProblemFewStore, fmt.Sprintf("%s, %d of %d: %s", fewStore, storing.Up, storing.All, problem.Text)
+		problem.Kind, problem.Text = ProblemFewStore, fmt.Sprintf("too few voters store entries, %d of %d: %s", storing.Up, storing.All, problem.Text)
 	}
 	return problem
 }

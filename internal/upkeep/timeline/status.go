@@ -7,8 +7,11 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/archive"
+	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/upkeep/catalog"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store"
 )
 
 // This file reports the condition of the archive to the member's status and health check.
@@ -62,13 +65,22 @@ type Report struct {
 	Superseded error
 }
 
+// restoredFromOldData reports whether st was restored from data below format 4, and so without a
+// branch point. Such data has no running time from before the present term. A newly joined member knows
+// no more until it has polled the archive.
+func restoredFromOldData(st *store.State) bool {
+	c := hidden.Of(st)
+	return st.Revision > command.FoundingGap && c.Running == c.Led
+}
+
 // Report returns the archive's condition for the health check. It does not block.
 func (u *Uploader) Report() Report {
-	unproven := u.decryption.hasUnverifiedKey(u.encryptionKey)
+	st, unproven := u.cfg.State.State(), u.decryption.hasUnverifiedKey(u.encryptionKey)
 	_, _, leads := u.cfg.Node.Leader()
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	r := Report{Alarm: u.worstAlarm(), Exposed: u.unreliable, Superseded: supersededBy(u.successor), Withholds: u.awaitsFirstBase}
+	r := Report{Alarm: u.worstAlarm(), Exposed: u.unreliable, Superseded: supersededBy(u.successor),
+		Withholds: u.awaitsFirstBase || (!u.polled && restoredFromOldData(&st))}
 	if time.Now().Before(u.graceUntil) && !u.status.Uploading {
 		r.Exposed = nil
 	}
