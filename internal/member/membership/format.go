@@ -77,30 +77,28 @@ func (g *Group) Unfinished() bool { return g.Format() < g.cfg.ServedFormat || g.
 func (g *Group) finishByItself() {
 	for (g.Unfinished() || !g.hasLineage()) && g.cfg.Ctx.Err() == nil {
 		leadership := g.cfg.Node.Leadership()
-		if leader, _, _ := g.cfg.Node.Leader(); leader != "" && g.Unfinished() {
-			g.askToFinish()
-		}
+		g.noteRefusal(g.askToFinish())
 		wait.Pause(g.cfg.Ctx, leadership.Done(), g.takes(timeouts.Round))
 	}
 	g.noteRefusal(nil)
 }
 
-// askToFinish makes one request. A leader of the previous release refuses it while a member is down,
-// which would stall a rolling upgrade. A voter then asks for the leadership, to raise the format itself.
-// It must have caught up, because the leader accepts no writes during a transfer.
-func (g *Group) askToFinish() {
+// askToFinish makes one request, if that is due. A leader of the previous release refuses it while a
+// member is down, which would stall a rolling upgrade. A voter then asks for the leadership, to raise the
+// format itself. It must have caught up, because no member can write during a transfer.
+func (g *Group) askToFinish() (refusal error) {
+	if leader, _, _ := g.cfg.Node.Leader(); leader == "" || !g.Unfinished() {
+		return nil
+	}
 	err := g.askForFormat(upgradeRequest(g.cfg.ServedFormat))
 	if err == nil {
 		g.raising.confirm()
 	}
-	if !errors.Is(err, kv.ErrUnsafeChange) {
-		g.noteRefusal(nil)
-		return
-	}
 	takeOver := &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_TRANSFER, Id: g.cfg.ID}
-	if !g.cfg.Node.IsVoter(g.cfg.ID) || !g.works() || g.askForFormat(takeOver) != nil {
-		g.noteRefusal(fmt.Errorf("%w to format %d, but the leader runs an older release, and refuses: %v", kv.ErrUpgradeNeeded, g.cfg.ServedFormat, withoutOutcome(err)))
+	if !errors.Is(err, kv.ErrUnsafeChange) || (g.cfg.Node.IsVoter(g.cfg.ID) && g.works() && g.askForFormat(takeOver) == nil) {
+		return nil
 	}
+	return fmt.Errorf("%w to format %d, but the leader runs an older release, and refuses: %v", kv.ErrUpgradeNeeded, g.cfg.ServedFormat, withoutOutcome(err))
 }
 
 // noteRefusal records and logs the leader's refusal, or with nil, its end.
