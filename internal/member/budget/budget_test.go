@@ -69,7 +69,7 @@ func TestWarnings(t *testing.T) {
 		{memory: 512, heapLimit: 460, cache: 128, want: "container minus GOMEMLIMIT", lines: 1},
 		{memory: 8192, heapLimit: 100, cache: 1024, want: "limit=GOMEMLIMIT", lines: 1},
 		{memory: 128, leases: []int{100_000, 400_000, 400_001, 399_999, 500_000}, want: "leases=400000", lines: 1},
-		{memory: 128, leases: []int{400_000, 800_000, 0, 400_000}, want: "shorter TTLs", lines: 3},
+		{memory: 128, leases: []int{400_000, 800_000, 0, 400_000}, want: "TTL instead of Grant", lines: 3},
 	} {
 		var out strings.Builder
 		p := Process{Memory: c.memory * mib, HeapLimit: c.heapLimit * mib, HeapQuarters: withoutCgo}
