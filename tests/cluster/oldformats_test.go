@@ -202,7 +202,8 @@ func TestVoterCatchesUpBeforeItTakesOver(t *testing.T) {
 	})
 }
 
-// The leases of old keys stay in memory while the disk is full, and end from there.
+// The leases of old keys stay in memory while the disk is full, and still end. One from below format 4
+// moves when the leader first records its time, which is after 10 s at the earliest.
 func TestConversionWaitsForRoom(t *testing.T) {
 	inOldFormats(t, command.Format4, func(t *testing.T, old release) {
 		var full atomic.Bool
@@ -217,16 +218,19 @@ func TestConversionWaitsForRoom(t *testing.T) {
 		db := c.DB(0)
 		noErrors(t, db.Ready(t.Context()))
 		inMemory := hook.Inspect(db).LeasesInMemory
-		time.Sleep(10 * time.Second)
+		time.Sleep(5 * time.Second)
 		if s := db.Status(); s.Format != command.ServedFormat || !s.QuotaExceeded || inMemory() != 2 {
 			t.Fatalf("format %d, full: %t, and %d leases in memory; want both there on a full disk", s.Format, s.QuotaExceeded, inMemory())
 		}
-		time.Sleep(20 * time.Second)
+		time.Sleep(25 * time.Second)
+		if exists(t, db, "short") {
+			t.Error("a key has outlived its TTL on a full disk")
+		}
 		full.Store(false)
 		c.wait("the conversion", func() bool { return inMemory() == 0 })
 		time.Sleep(time.Until(end) - time.Second)
-		if exists(t, db, "short") || !exists(t, db, "long") {
-			t.Error("want only the key with the longer TTL")
+		if !exists(t, db, "long") {
+			t.Error("the converted key has ended early")
 		}
 		time.Sleep(5 * time.Second)
 		if exists(t, db, "long") {

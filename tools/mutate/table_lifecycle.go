@@ -18,11 +18,11 @@ var ofLifecycles = []mutant{
 		by:   trial{profile: "lifecycle", seed: 34, why: `a write is lost|revisions have fallen`},
 	},
 	{
-		name: "a founder that loses its disk in the first moments is refused for good",
-		file: "internal/member/membership/upgrade.go",
-		old:  "case who.From == x.ID && g.replacesFounder(who, resp):",
-		new:  "case false:",
-		by:   trial{profile: "lifecycle", seed: 64, why: `stuck: degraded: .* has not joined yet`},
+		name: "a write does not wait for the format",
+		file: "ready.go",
+		old:  "if db.group.CheckFormat() != nil {",
+		new:  "if false {",
+		by:   trial{pkg: "tests/cluster", run: "^TestNonvoterWaitsForTheFormat$", why: `got <nil>`},
 	},
 	{
 		name: "a sole voter's Close does not upload its last writes",
