@@ -41,9 +41,18 @@ func DecodeDispute(m *peerpb.Dispute) Dispute {
 
 // Decode returns the condition in a response.
 func Decode(resp *peerpb.CompareResponse) Condition {
-	return Condition{Grade: Grade(min(resp.GetGrade(), 255)), Why: reason(resp.GetWhy()), Sources: resp.GetSources(), Dispute: reason(resp.GetDispute()),
-		Recorded: DecodeDispute(resp.GetRecorded()), Comparing: resp.GetComparing(),
-		Fetching: resp.GetRepairing(), Stopping: resp.GetStopping(), AvoidsLeading: resp.GetAvoidsLeading(), Zone: Text(reason(resp.GetZone()))}
+	return Condition{
+		Grade:         Grade(min(resp.GetGrade(), 255)),
+		Why:           reason(resp.GetWhy()),
+		Sources:       resp.GetSources(),
+		Dispute:       reason(resp.GetDispute()),
+		Recorded:      DecodeDispute(resp.GetRecorded()),
+		Comparing:     resp.GetComparing(),
+		Fetching:      resp.GetRepairing(),
+		Stopping:      resp.GetStopping(),
+		AvoidsLeading: resp.GetAvoidsLeading(),
+		Zone:          Text(reason(resp.GetZone())),
+	}
 }
 
 // maxText limits a reason in a response.

@@ -102,8 +102,7 @@ func (c *class) dueAt(now uint64) uint64 {
 
 // limit returns how much work the next round may have. All calls wait for a round, so it stays
 // small, and the Pacer slows the writers. But that fails if calls arrive independently of each
-// other. The excess then passes what a Pacer allows, and the rounds
-// grow with it.
+// other. The excess then passes what a Pacer allows, and the rounds grow with it.
 //
 // Rounds beyond longWork slow every writer, because apply runs one entry at a time. They come only
 // once the delay exceeds a TTL. Until then, the backlog has only keys from before the class fell
