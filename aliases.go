@@ -453,7 +453,7 @@ func WithLease(id LeaseID) SetOption { return kv.WithLease(id) }
 // KeepLease makes a Set leave the key attached to its current lease.
 func KeepLease() SetOption { return kv.KeepLease() }
 
-// TTL makes the key being set expire after d unless it is renewed. Time without a leader counts only with Config.WallClockTTL.
+// TTL makes the key being set expire after d unless it is renewed. Downtime counts too.
 func TTL(d time.Duration) SetOption { return kv.TTL(d) }
 
 // WithLeaseID requests a specific lease ID instead of a random one.

@@ -780,8 +780,8 @@ func ExampleConfig_lockTimeout() {
 	// Output: <nil>
 }
 
-// With WallClockTTL, a key also expires while the program does not run.
-func ExampleConfig_wallClockTTL() {
+// A key also expires while the program does not run.
+func ExampleTTL_downtime() {
 	dir, remove := tempDir()
 	defer remove()
 	ctx := context.Background()
@@ -791,7 +791,7 @@ func ExampleConfig_wallClockTTL() {
 	check(errors.Join(err, db.Close()))
 	time.Sleep(1100 * time.Millisecond)
 
-	db, err = replkv.Open(replkv.Config{Dir: dir, WallClockTTL: true})
+	db, err = replkv.Open(replkv.Config{Dir: dir})
 	check(err)
 	defer db.Close()
 	_, err = db.Get(ctx, "token")

@@ -55,8 +55,7 @@ type Config struct {
 	// the archive. Its error names the command that allows an empty store.
 	RestoreEmpty bool
 	// Timeline makes RestoreEmpty take this timeline or its newest continuation, and ignore all
-	// other branches. With replkv.Config.WallClockTTL, the downtime before such a restore does not
-	// count.
+	// other branches. The downtime before such a restore does not count against keys with a TTL.
 	Timeline string
 }
 

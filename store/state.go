@@ -85,6 +85,9 @@ func (s *State) append(dst []byte) []byte {
 	return dst
 }
 
+// AnyDiskLease reports whether the lease of any key with a TTL is on disk.
+func (s State) AnyDiskLease() bool { return s.diskLeases > 0 }
+
 func (s *State) flags() (f byte) {
 	if s.oldRules { // such a state gets no lineage
 		f = stateOldRules

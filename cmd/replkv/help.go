@@ -18,7 +18,7 @@ var serveFlagGroups = []flagGroup{
 	{"Continuous backup", "archive encrypt-to archive-retention archive-max-loss archive-restore identity timeline archive-unencrypted"},
 	{"Access", "refused-credentials ca cert key client-ca operators crl insecure"},
 	{"Membership and maintenance", "zone avoid-leading replace-after auto-upgrade scrub-interval"},
-	{"History and limits", "history history-revisions compaction-interval quota max-key max-value max-txn-ops max-watches long-leases wall-clock-ttl"},
+	{"History and limits", "history history-revisions compaction-interval quota max-key max-value max-txn-ops max-watches long-leases"},
 	{"Tuning", "cache election-timeout request-timeout write-deadline max-in-flight trailing-log snapshot-log snapshot-rate"},
 }
 

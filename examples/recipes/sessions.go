@@ -12,7 +12,7 @@ import (
 // Session is what the server knows about a user who is logged in.
 type Session struct {
 	User string
-	// Ends is checked by Visit, because a TTL does not count the time that the store is down.
+	// Ends tells Visit when to renew the session. It also ends one that a restore has brought back.
 	Ends time.Time
 }
 

@@ -16,7 +16,7 @@ import (
 func TestDowntimeAfterSkew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ahead [3]atomic.Int64
-		c := NewCluster(t, 3, wallClock, skewed(func(i int) time.Duration { return time.Duration(ahead[i].Load()) }))
+		c := NewCluster(t, 3, skewed(func(i int) time.Duration { return time.Duration(ahead[i].Load()) }))
 		c.Lead(0)
 		ahead[0].Store(int64(5 * time.Second))
 		end := time.Now().Add(48 * time.Hour)
@@ -46,7 +46,6 @@ func TestUncountedDowntimeIsLogged(t *testing.T) {
 		var skew atomic.Int64
 		var log lines
 		logs := WithConfig(func(_ int, cfg *replkv.Config) {
-			cfg.WallClockTTL = true
 			cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
 		})
 		c := NewCluster(t, 1, logs, skewed(func(int) time.Duration { return time.Duration(skew.Load()) }))
@@ -72,7 +71,7 @@ func TestUncountedDowntimeIsLogged(t *testing.T) {
 // the election.
 func TestFirstSetOfTermRuns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 3, wallClock)
+		c := NewCluster(t, 3)
 		for range 3 {
 			leader := c.Leader()
 			c.Crash(leader)
@@ -88,7 +87,7 @@ func TestFirstSetOfTermRuns(t *testing.T) {
 
 func TestFailedReadyKeepsStaleReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 3, wallClock)
+		c := NewCluster(t, 3)
 		setFor(t, c.DB(0), "token", time.Hour)
 		c.WaitReady()
 		c.Crash(1)

@@ -62,7 +62,6 @@ func (b *farBucket) List(ctx context.Context, prefix, after string) iter.Seq2[ar
 func withoutDisk(b archive.Bucket) replkv.Config {
 	cfg := cluster.InMemory()
 	cfg.Archive = archive.Config{Bucket: b, RestoreEmpty: true}
-	cfg.WallClockTTL = true
 	return cfg
 }
 

@@ -25,7 +25,7 @@ type expiringStore struct {
 func withExpiringStore(t *testing.T, test func(t *testing.T, s *expiringStore)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &expiringStore{t: t}
-		s.Cluster = NewCluster(t, 1, wallClock, func(c *Cluster) {
+		s.Cluster = NewCluster(t, 1, singleIfAlone, func(c *Cluster) {
 			c.edges = func(_ int, e *hook.Edges) {
 				s.fs = faultfs.New(e.FS)
 				*e = hook.Edges{FS: s.fs, Changed: e.Changed}

@@ -87,7 +87,6 @@ func TestDowntimeCountsAfterAClusterHasRestoredItself(t *testing.T) {
 		b := new(membucket.Bucket)
 		c := NewCluster(t, 3, patient(time.Second), WithConfig(func(_ int, cfg *replkv.Config) {
 			cfg.Archive = archive.Config{Bucket: b, RestoreEmpty: true}
-			cfg.WallClockTTL = true
 		}))
 		setFor(t, c.DB(0), "token", 25*time.Second) // the restore waits for 30 s
 		setFor(t, c.DB(0), "login", time.Hour)

@@ -11,7 +11,6 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/bridge/hook"
-	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/internal/testkit/membucket"
 	"github.com/replkv/replkv/internal/testkit/sweep"
@@ -32,7 +31,6 @@ func (j *hourlyJob) config(b archive.Bucket) replkv.Config {
 	cfg := withoutDisk(b)
 	cfg.Archive.Retention = j.retention
 	cfg.Archive.Timeline = j.follows
-	cfg.WallClockTTL = j.format == 0 || j.format >= command.Format5 // calls would wait for an expiry that never runs
 	return hook.WithEdges(cfg, hook.Edges{FS: disk.NewMem(), NewestFormat: j.format})
 }
 

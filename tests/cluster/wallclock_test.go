@@ -14,11 +14,10 @@ import (
 	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
-// wallClock turns WallClockTTL on. A cluster of one member becomes a single store, which has no
-// address.
-func wallClock(c *Cluster) {
+// singleIfAlone turns a cluster of one member into a single store, which has no address.
+func singleIfAlone(c *Cluster) {
 	c.config = func(_ int, cfg *replkv.Config) {
-		if cfg.WallClockTTL = true; c.in.Len() == 1 {
+		if c.in.Len() == 1 {
 			cfg.Addr = ""
 			cfg.Dial = nil
 			cfg.InitialCluster = nil
@@ -81,9 +80,9 @@ func hold(t *testing.T, db *replkv.DB, key string, ttl time.Duration) replkv.Lea
 	return id
 }
 
-// TestWallClockTTL stops, kills and restarts stores at random. Keys end on time, and a lock
+// TestDowntimeCounts stops, kills and restarts stores at random. Keys end on time, and a lock
 // outlasts any downtime.
-func TestWallClockTTL(t *testing.T) {
+func TestDowntimeCounts(t *testing.T) {
 	const slack = 100 * time.Millisecond // for rounding, and for the commit that deletes a key
 	for _, members := range []int{1, 3} {
 		for seed := range sweep.Size[uint64](2, 40) {
@@ -93,7 +92,7 @@ func TestWallClockTTL(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					r := rand.New(rand.NewPCG(seed, uint64(members)))
 					upTo := func(d time.Duration) time.Duration { return time.Duration(r.Int64N(int64(d))) }
-					c := NewCluster(t, members, patient(3*time.Second), wallClock)
+					c := NewCluster(t, members, patient(3*time.Second), singleIfAlone)
 					for from := range members - 1 {
 						c.Delay(from, from+1, 5*time.Millisecond)
 						c.Delay(from+1, 0, 5*time.Millisecond)
@@ -146,7 +145,7 @@ func TestWallClockTTL(t *testing.T) {
 // TestFirstCallAwaitsOverdueKeys has more overdue keys than one entry deletes.
 func TestFirstCallAwaitsOverdueKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 1, wallClock)
+		c := NewCluster(t, 1, singleIfAlone)
 		const keys = 3000
 		_, err := c.DB(0).Update(t.Context(), func(tx *replkv.Tx) error {
 			for i := range keys {
@@ -178,7 +177,7 @@ func TestFirstCallAwaitsOverdueKeys(t *testing.T) {
 // should wait.
 func TestSteadyExpiryHoldsUpNoCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 3, wallClock)
+		c := NewCluster(t, 3)
 		_, err := c.DB(0).Update(t.Context(), func(tx *replkv.Tx) (err error) {
 			for i := 0; i < 2000 && err == nil; i++ {
 				err = tx.Set(fmt.Sprint("k", i), nil, replkv.TTL(time.Minute+time.Duration(i)*10*time.Millisecond))
@@ -197,14 +196,13 @@ func TestSteadyExpiryHoldsUpNoCall(t *testing.T) {
 	})
 }
 
-// TestLocksTrustNoClock hands the leadership to a member whose clock is an hour ahead. That sets
+// TestLocksTrustNoClock starts a cluster with clocks that are an hour ahead. Its last leader has set
 // all granted leases running.
 func TestLocksTrustNoClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ahead atomic.Int64
-		c := NewCluster(t, 3, wallClock, skewed(func(i int) time.Duration { return time.Duration(int64(i/2) * ahead.Load()) }))
+		c := NewCluster(t, 3, skewed(func(int) time.Duration { return time.Duration(ahead.Load()) }))
 		c.Lead(0)
-		ahead.Store(int64(time.Hour)) // had member 2 led with this clock, no downtime would count for an hour
 		const ttl = time.Minute
 		locks := sweep.Size(1100, 2500) // more than one entry renews
 		began := time.Now()
@@ -227,6 +225,13 @@ func TestLocksTrustNoClock(t *testing.T) {
 		setFor(t, c.DB(0), "two hours", 2*time.Hour)
 		time.Sleep(10 * time.Second)
 		c.Lead(2)
+		for i := range 3 {
+			c.Stop(i)
+		}
+		ahead.Store(int64(time.Hour))
+		for i := range 3 {
+			c.Restart(i)
+		}
 		c.WaitReady()
 		if exists(t, c.DB(0), "half an hour") || !exists(t, c.DB(0), "two hours") {
 			t.Error("the lead of the clock does not count as an hour of downtime")
@@ -259,7 +264,7 @@ func TestWallClockJumps(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var skew atomic.Int64
-				c := NewCluster(t, 1, wallClock, skewed(func(int) time.Duration { return time.Duration(skew.Load()) }))
+				c := NewCluster(t, 1, singleIfAlone, skewed(func(int) time.Duration { return time.Duration(skew.Load()) }))
 				setFor(t, c.DB(0), "token", time.Hour)
 				hold(t, c.DB(0), "lock", time.Minute)
 				for _, d := range tt.skews {
@@ -283,12 +288,12 @@ func TestWallClockJumps(t *testing.T) {
 
 func TestRestoreDoesNotCountAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 1, wallClock)
+		c := NewCluster(t, 1, singleIfAlone)
 		setFor(t, c.DB(0), "token", time.Hour)
 		backup, _ := c.backup(0)
 		c.Stop(0)
 		time.Sleep(48 * time.Hour)
-		c = restored(t, 1, backup, wallClock)
+		c = restored(t, 1, backup, singleIfAlone)
 		if err := c.in.Start(); err != nil {
 			t.Fatal(err)
 		}

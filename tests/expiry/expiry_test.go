@@ -78,10 +78,9 @@ type run struct {
 	ctx context.Context
 	rng *rand.Rand // no draw depends on the store's answers, so each format gets the same calls
 
-	c         *cluster.Cluster
-	format    replkv.Format // the one to which starting members raise the cluster
-	wallClock bool
-	through   int // the member that gets the calls
+	c       *cluster.Cluster
+	format  replkv.Format // the one to which starting members raise the cluster
+	through int           // the member that gets the calls
 
 	seen      replkv.Revision // the model has the events up to here
 	lastGrant *lease
@@ -91,7 +90,7 @@ type run struct {
 
 func play(t *testing.T, seed uint64, from replkv.Format) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &run{t: t, ctx: t.Context(), rng: rand.New(rand.NewPCG(seed, 0)), format: from, wallClock: seed%2 == 1}
+		r := &run{t: t, ctx: t.Context(), rng: rand.New(rand.NewPCG(seed, 0)), format: from}
 		r.model = model{map[string]item{}, map[*lease]bool{}, map[replkv.LeaseID]*lease{}, map[string]replkv.LeaseID{}}
 		r.newCluster()
 		defer r.close()
@@ -155,7 +154,6 @@ func (r *run) do(name string, do func(*run)) {
 func (r *run) newCluster() {
 	r.c = cluster.New(members)
 	r.c.Config = func(_ int, cfg *replkv.Config) {
-		cfg.WallClockTTL = r.wallClock && r.format >= command.Format5 // see writeOldData
 		cfg.ElectionTimeout = 2 * time.Second
 		cfg.TrailingLogBytes = 1
 	}

@@ -25,7 +25,7 @@ const (
 func (r *run) mayAdd(l *lease, how loss, downtime time.Duration) time.Duration {
 	onDisk := !l.granted && how != converted
 	switch {
-	case onDisk && r.wallClock && how != restored:
+	case onDisk && how != restored:
 		return rounding
 	case how == planned:
 		return downtime

@@ -20,10 +20,11 @@ func TestDowntimeWithAnArchive(t *testing.T) {
 	c, err := process.NewCluster(t.TempDir(), "a", "b", "c")
 	op.must(err)
 	c.EndWith(t)
-	flags := []string{"--archive", t.TempDir(), "--archive-restore", "--wall-clock-ttl"}
+	flags := []string{"--archive", t.TempDir(), "--archive-restore"}
+	op.old.serveFlags = []string{"--wall-clock-ttl"}
 	start := func(i int, r release) *member {
 		m := &member{Member: c.Members[i], t: t}
-		op.must(m.Start(exec.Command(r.replkv, slices.Concat(m.args(), flags)...)))
+		op.must(m.Start(exec.Command(r.replkv, slices.Concat(m.args(), flags, r.serveFlags)...)))
 		op.must(m.Await("is ready at "+m.Addr, patience))
 		op.endpoints = []string{m.Addr}
 		return m

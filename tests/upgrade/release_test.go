@@ -17,7 +17,10 @@ import (
 const lastRelease = "b271cb91"
 
 // release contains the paths of a release's programs.
-type release struct{ replkv, load string }
+type release struct {
+	replkv, load string
+	serveFlags   []string // what member.start adds
+}
 
 func mustRun(t *testing.T, dir string, args ...string) {
 	t.Helper()
@@ -66,7 +69,7 @@ func releaseOf(t *testing.T, commit string) release {
 
 // build builds the command and the load from the source tree in root, into bin.
 func build(t *testing.T, root, bin string) release {
-	r := release{filepath.Join(bin, "replkv"), filepath.Join(bin, "load")}
+	r := release{replkv: filepath.Join(bin, "replkv"), load: filepath.Join(bin, "load")}
 	load, err := filepath.Abs("testdata/load/main.go")
 	if err != nil {
 		t.Fatal(err)
@@ -122,9 +125,19 @@ func (m *member) args() []string {
 // start runs the member with a release, and waits until it has caught up.
 func (m *member) start(r release) {
 	m.t.Helper()
-	if err := m.Start(exec.Command(r.replkv, m.args()...)); err != nil {
+	m.launch(r)
+	m.awaitReady()
+}
+
+func (m *member) launch(r release) {
+	m.t.Helper()
+	if err := m.Start(exec.Command(r.replkv, append(m.args(), r.serveFlags...)...)); err != nil {
 		m.t.Fatal(err)
 	}
+}
+
+func (m *member) awaitReady() {
+	m.t.Helper()
 	if err := m.Await("is ready at "+m.Addr, patience); err != nil {
 		m.t.Fatal(err)
 	}

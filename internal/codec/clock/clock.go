@@ -2,8 +2,8 @@
 // them.
 //
 // The running time is the time that the store has had a leader. Each leader measures its own term
-// with its monotonic clock, and writes that into its entries. So the running time never advances
-// faster than real time, and no wall clock affects it.
+// with its monotonic clock, and writes that into its entries. If any key has a TTL, a new leader
+// also adds the downtime before its term. A wall clock affects that only at a cold start.
 package clock
 
 import (

@@ -90,6 +90,11 @@ func AppendEnvelope(dst []byte, e Envelope, further ...Draft) []byte {
 // batches.
 func EnvelopeOverhead(batches int) int { return 2 + 6*binary.MaxVarintLen64 + 5*batches + 4 }
 
+// HasTenure reports whether an encoded envelope has a Tenure. It reads only the first bytes.
+func HasTenure(b []byte) bool {
+	return len(b) > 1 && b[0] == envelopeVersionFlags && b[1]&envelopeTenure != 0
+}
+
 // DecodeEnvelope decodes an envelope. Its batches alias b.
 func DecodeEnvelope(b []byte) (Envelope, error) {
 	var e Envelope

@@ -72,8 +72,8 @@ func (p *packed) unpack(id kv.LeaseID) Lease {
 		Keys: uint64(p.keys), KeyBytes: uint64(p.keyBytes), Own: p.form == own}
 }
 
-// Table is a set of leases. The zero value is empty. Callers of all methods but IsGranted must hold
-// the lock, except that the only goroutine that changes the table may read it without the lock.
+// Table is a set of leases. The zero value is empty. Callers of all methods but IsGranted and AnyOwn
+// must hold the lock, except that the only goroutine that changes the table may read it without the lock.
 type Table struct {
 	sync.Mutex
 	rows  collection.Table[kv.LeaseID, packed]
@@ -87,6 +87,9 @@ type Table struct {
 	granted                      int
 	grantedKeys, grantedKeyBytes uint64
 }
+
+// AnyOwn reports whether any key has a TTL.
+func (t *Table) AnyOwn() bool { return t.OnDisk.Load() > 0 || t.InMemory.Load() > t.FromGrant.Load() }
 
 // GrantedLeases returns the number of leases from Grant.
 func (t *Table) GrantedLeases() int { return t.granted }

@@ -13,7 +13,7 @@ import (
 //
 // Apply then evicts a session only once it has been idle for 100,000 entries. A quiet store gets
 // too few of those, so the leader adds empty ones. Moving the replicated time would be cheaper, but
-// WallClockTTL, HistoryAge and restores depend on it.
+// TTLs, HistoryAge and restores depend on it.
 
 // entriesPerSession lets a session age enough while half of the table is replaced. Sessions that
 // have been in use for long may keep the other half.

@@ -199,11 +199,6 @@ func LostLeadership(err error) bool {
 	return errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipLost) || errors.Is(err, raft.ErrLeadershipTransferInProgress)
 }
 
-// LeasesSettled reports whether the times of the leases are final for this member's term as the leader. See countDowntime.
-func (n *Node) LeasesSettled(term uint64) bool {
-	return n.cfg.WallClockLeases == nil || n.counted.Load() == term
-}
-
 // Leading reports whether this member is the leader and has applied everything that was committed
 // before its term. That is the case once it has applied the first command of its term.
 func (n *Node) Leading() bool { return n.Leads(n.cfg.State.State().CommandTerm) }

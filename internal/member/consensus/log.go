@@ -101,6 +101,7 @@ func (l *watchedLog) StoreLogs(entries []*raft.Log) error {
 		l.node.cfg.Peers.SendAhead(r.CommitIndex(), entries)
 		busy.Yield() // otherwise, the goroutines that send them may have to wait for the sync below
 	}
+	l.node.gap.appending(entries)
 	err := l.Guard.StoreLogs(entries)
 	if err == nil {
 		l.noteStored(entries[len(entries)-1])

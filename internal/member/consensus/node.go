@@ -42,8 +42,7 @@ type Config struct {
 	Now    func() time.Time // returns the time for log entries
 	Logger *slog.Logger
 
-	// WallClockLeases are the state's leases if the time without a leader counts against keys with a TTL, and otherwise nil.
-	WallClockLeases *leasetable.Table
+	Leases *leasetable.Table // the state's
 	// Revived reports whether the time since the end of a restored state counts like any other downtime. It may be nil.
 	Revived func(founded store.State) bool
 
@@ -94,6 +93,7 @@ type Node struct {
 	delays             *delays
 	distances          *distances
 	distrust           *distrust
+	gap                *gap
 	gone               *goneWatch
 	preVotes           *preVotes
 	applied, revisions waitList
@@ -122,6 +122,7 @@ func New(cfg Config) *Node {
 	n.leader = newLeaderWatch(n)
 	n.entries = newEntryQueue(n)
 	n.reads = newReads(n)
+	n.gap = &gap{node: n}
 	n.log = &watchedLog{Guard: cfg.Log, node: n}
 	n.ballot = &ballot{log: n.log}
 	n.delays = &delays{node: n}
@@ -131,7 +132,7 @@ func New(cfg Config) *Node {
 	if n.gone = (&goneWatch{node: n, peers: cfg.Vacancy, refusals: make(chan struct{}, 1)}); cfg.Vacancy != nil {
 		cfg.Vacancy.Answer(answers{n})
 	}
-	n.Rebase(cfg.State.State())
+	n.log.rebase(cfg.State.State())
 	n.Applied(cfg.State.State())
 	return n
 }
@@ -328,6 +329,7 @@ func (n *Node) Committed(l *raft.Log) { n.cfg.Peers.SendCommit(l.Index, l.Term) 
 // Applied wakes all calls that are waiting for an index or revision that st has reached.
 func (n *Node) Applied(st store.State) {
 	n.noteTerm(&st)
+	n.gap.applied(&st)
 	n.applied.advance(st.Index)
 	n.revisions.advance(uint64(st.Revision))
 }
@@ -346,6 +348,7 @@ func (n *Node) WaitRevision(ctx, limit context.Context, rev uint64) error {
 // revision may have been higher.
 func (n *Node) Rebase(st store.State) {
 	n.log.rebase(st)
+	n.gap.restart()
 	n.revisions.lower(uint64(st.Revision))
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
@@ -78,7 +79,8 @@ func (n *network) node(id string, c raft.Configuration) *Node {
 	node := New(Config{ID: id, Alone: len(c.Servers) == 1, ElectionTimeout: 200 * time.Millisecond, HeartbeatInterval: 20 * time.Millisecond,
 		RequestTimeout: 10 * time.Second, QueueBytes: 1 << 20, TrailingLogBytes: 1 << 20,
 		Peers: peers{n.trans[id], n}, Log: guard, State: machine, Dir: bystander{}, Now: time.Now, Logger: slog.New(slog.DiscardHandler),
-		Ctx: ctx, Go: func(fn func()) { wg.Go(fn) },
+		Leases: new(leasetable.Table),
+		Ctx:    ctx, Go: func(fn func()) { wg.Go(fn) },
 		Fatal: func(err error) {
 			select {
 			case n.fatal <- err:
@@ -103,6 +105,8 @@ func (n *network) node(id string, c raft.Configuration) *Node {
 // bystander is a Dir, a Voter and an Observer that allows everything and records nothing.
 type bystander struct{}
 
+func (bystander) CountsDowntime() bool                             { return true }
+func (bystander) CountDowntime() error                             { return nil }
 func (bystander) Denies(func(condition.Grade) bool) error          { return nil }
 func (bystander) RecordDiverged(evidence string) error             { return errors.New(evidence) }
 func (bystander) MayVote() error                                   { return nil }

@@ -53,6 +53,10 @@ type Dir interface {
 	RecordDiverged(evidence string) error
 	// FirstRevision returns the revision at which a founded state goes on.
 	FirstRevision(founded store.State, now time.Time) kv.Revision
+	// CountsDowntime reports whether CountDowntime has been called for the directory, in any run.
+	CountsDowntime() bool
+	// CountDowntime may wait for the disk.
+	CountDowntime() error
 }
 
 // A Machine applies entries and keeps the snapshots.

@@ -14,6 +14,20 @@ const (
 	differed     Mark = "has-differed"  // see Dir.HasDiffered
 )
 
+// downtimeName is an empty file; see Dir.CountDowntime.
+const downtimeName = "counts-downtime"
+
+// CountsDowntime reports whether CountDowntime has succeeded for this directory, in any run.
+func (d *Dir) CountsDowntime() bool { return d.countsDowntime.Load() }
+
+// CountDowntime records that later starts count their downtime against keys with a TTL. Releases up
+// to v0.10.0 ignore the record.
+func (d *Dir) CountDowntime() error {
+	err := disk.Mark(d.cfg.FS, d.cfg.path(downtimeName))
+	d.countsDowntime.Store(err == nil)
+	return err
+}
+
 // Marked reports whether the directory has a mark. Without a cluster it has none, because joining
 // was interrupted.
 func (d *Dir) Marked(m Mark) bool {

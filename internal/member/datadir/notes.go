@@ -18,6 +18,7 @@ func (d *Dir) loadNotes() error {
 	for _, name := range names { // any of them may be a Mark
 		d.notes.Store(name, nil)
 	}
+	d.countsDowntime.Store(slices.Contains(names, downtimeName))
 	d.hasSummary = slices.Contains(names, summaryName)
 	return errors.Join(err, d.loadNote(originName), d.loadNote(reachName), d.loadNote(memoName))
 }

@@ -124,6 +124,7 @@ func (c *class) limit(delay uint64) uint64 {
 func (c *class) startRound(t *diskTerm, until uint64) *diskRound {
 	delay := until - min(until, max(c.head.At, t.began))
 	r := &diskRound{term: t, class: c, from: c.head, until: until, limit: c.limit(delay), head: endOf(c.head.Class)}
+	r.awaited = t.hurries && c.head.At <= t.began
 	c.inserted = r.head
 	return r
 }

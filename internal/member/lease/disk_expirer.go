@@ -16,9 +16,8 @@ import (
 // the index in turn. Apply checks each deadline again, so nothing that the expirer remembers can
 // end a lease early.
 type expirer struct {
-	disk    expiring
-	hurries bool          // see Lessor
-	wake    chan struct{} // receives a value when something becomes due earlier than expected; capacity 1
+	disk expiring
+	wake chan struct{} // receives a value when something becomes due earlier than expected; capacity 1
 
 	mu     sync.Mutex // protects the fields below, and those of term
 	term   *diskTerm  // nil while this member does not lead
@@ -61,9 +60,13 @@ func (x *expirer) begin(term, running uint64) {
 	}
 	x.endLocked()
 	x.newest = term
-	x.term = &diskTerm{number: term, began: running, stamped: running, ended: make(chan struct{}), overdue: make(chan struct{}), hurries: x.hurries}
-	if !x.hurries {
-		close(x.term.overdue)
+	x.term = &diskTerm{
+		number:  term,
+		began:   running,
+		stamped: running,
+		ended:   make(chan struct{}),
+		overdue: make(chan struct{}),
+		hurries: true,
 	}
 	x.rewindLocked()
 }
@@ -204,11 +207,12 @@ func (x *expirer) run(ctx context.Context) {
 
 // diskRound expires due leases of similar TTL (one class), in at most one raft entry.
 type diskRound struct {
-	term  *diskTerm
-	class *class // nil if the round only logs the running time
-	from  leasetable.Deadline
-	until uint64 // the latest deadline that is due
-	limit uint64 // on work; see maxWork
+	term    *diskTerm
+	class   *class // nil if the round only logs the running time
+	from    leasetable.Deadline
+	until   uint64 // the latest deadline that is due
+	limit   uint64 // on work; see maxWork
+	awaited bool   // calls wait for the overdue leases of the class
 
 	head    leasetable.Deadline // the first row that was found
 	due     []leasetable.Deadline
@@ -298,7 +302,7 @@ func (x *expirer) serve(ctx context.Context, r *diskRound) {
 	switch ended := x.disk.expire(ctx, r.term.number, r.due); {
 	case !ended:
 		x.postponeClass(r, retryPause)
-	case !r.full:
+	case !r.full && !r.awaited:
 		x.postponeClass(r, revokePause) // so that more leases share an entry
 	}
 }

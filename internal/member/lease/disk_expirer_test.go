@@ -42,7 +42,7 @@ func TestOverdueLeaseIsAwaitedBrieflyIfItHasRoomSoon(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			began := time.Now()
-			x := &expirer{disk: withoutRoom{began, soon}, hurries: true, wake: make(chan struct{}, 1)}
+			x := &expirer{disk: withoutRoom{began, soon}, wake: make(chan struct{}, 1)}
 			x.begin(1, termBegan)
 			go x.run(ctx)
 			err := x.awaitOverdue(ctx, 1)

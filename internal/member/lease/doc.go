@@ -11,8 +11,8 @@
 //
 // Both engines propose their work in rounds. A round takes at most one raft entry, and its size is
 // limited, so that writes continue while many leases expire. Its work is the number of its leases,
-// plus the keys that it deletes. The log measures leases in running time, which is how long the
-// store has had a leader (see package clock).
+// plus the keys that it deletes. The log measures leases in running time, which includes the
+// downtime that counts against keys with a TTL (see package clock).
 //
 // # Requests
 //
@@ -21,6 +21,8 @@
 // lease to its engine (ask.go). A request is either a keep-alive or a look, which only reads the
 // remaining time. Each engine has its own lane, a pair of Calls for those two kinds, so that the
 // keep-alive of a lock does not queue behind a read or a commit for a key with a TTL.
+//
+// Under a new leader, calls wait until the keys that expired before its term are gone (overdue.go).
 //
 // # Leases in memory
 //

@@ -26,7 +26,6 @@ type settings struct {
 	archive        archive.Config
 	format         replkv.Format // the one to which the deployed release raises a cluster; 0 means this release
 	autoUpgrade    bool
-	wallClockTTL   bool
 	shortLog       bool // a new member needs a snapshot, as in a large store
 	sizedDisks     bool // the disks report their free space
 	client         bool // a remote client writes, too
@@ -104,16 +103,15 @@ func (p *Plan) some(d *dice, kinds []*kind) (chosen []*kind) {
 
 func newSettings(d *dice) settings {
 	s := settings{
-		shape:        pick(d, single, single, single, byList, byList, byName, byName, byName),
-		voters:       1,
-		disks:        d.percent(35),
-		format:       pick[replkv.Format](d, 0, 0, 0, 0, 5, 5, 5),
-		autoUpgrade:  d.percent(30),
-		wallClockTTL: d.percent(30),
-		shortLog:     d.percent(50),
-		client:       d.percent(30),
-		writePause:   pick(d, 500*ms, second, 3*second, 10*second, minute),
-		netDelay:     pick(d, ms/4, ms, 10*ms),
+		shape:       pick(d, single, single, single, byList, byList, byName, byName, byName),
+		voters:      1,
+		disks:       d.percent(35),
+		format:      pick[replkv.Format](d, 0, 0, 0, 0, 5, 5, 5),
+		autoUpgrade: d.percent(30),
+		shortLog:    d.percent(50),
+		client:      d.percent(30),
+		writePause:  pick(d, 500*ms, second, 3*second, 10*second, minute),
+		netDelay:    pick(d, ms/4, ms, 10*ms),
 		archive: archive.Config{
 			MaxLoss:   pick(d, 2*second, 5*second, 5*second, 10*second),
 			Retention: pick(d, 7*day, 7*day, time.Hour, 2*minute),
@@ -141,9 +139,9 @@ func (p *Plan) Len() int { return len(p.steps) }
 // String returns the settings.
 func (p *Plan) String() string {
 	return fmt.Sprintf("%s, %d voters, %d spares, disks %v, RestoreEmpty %v, MaxLoss %v, retention %v, cipher %v, format %d, "+
-		"AutoUpgrade %v, WallClockTTL %v, short log %v, client %v, a write each %v, network %v, %v",
+		"AutoUpgrade %v, short log %v, client %v, a write each %v, network %v, %v",
 		p.shape, p.voters, p.spares, p.disks, p.archive.RestoreEmpty, p.archive.MaxLoss, p.archive.Retention, p.archive.Cipher != nil, p.format,
-		p.autoUpgrade, p.wallClockTTL, p.shortLog, p.client, p.writePause, p.netDelay, p.bucket)
+		p.autoUpgrade, p.shortLog, p.client, p.writePause, p.netDelay, p.bucket)
 }
 
 // Shrink leaves out one step after another, from the one that has failed back to the first. A step stays out if failsAlike

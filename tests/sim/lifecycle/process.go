@@ -112,12 +112,11 @@ func (s *site) start(m *machine) {
 
 func (s *site) configure(p *process, m *machine) replkv.Config {
 	cfg := replkv.Config{
-		Dir:          m.volume.dir,
-		Archive:      s.archive,
-		AutoUpgrade:  s.autoUpgrade,
-		WallClockTTL: s.wallClockTTL,
-		CacheBytes:   cacheBytes,
-		Logger:       slog.New(watchedLog{s.Log(m.id), p}),
+		Dir:         m.volume.dir,
+		Archive:     s.archive,
+		AutoUpgrade: s.autoUpgrade,
+		CacheBytes:  cacheBytes,
+		Logger:      slog.New(watchedLog{s.Log(m.id), p}),
 	}
 	cfg.Archive.Bucket = link{s.provider, p}
 	edges := edgesOf(m, p.fs)
