@@ -92,6 +92,24 @@ func TestFirstCallsOfTermAwaitOverdueKeys(t *testing.T) {
 	})
 }
 
+// TestFirstTTLCountsBeforeItIsApplied crashes all members before the followers have learned that the
+// store's only key with a TTL is committed.
+func TestFirstTTLCountsBeforeItIsApplied(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := distant(t, 3, 20*time.Millisecond)
+		setFor(t, c.DB(0), "token", time.Hour)
+		for i := range 3 {
+			c.Crash(i)
+		}
+		time.Sleep(2 * time.Hour)
+		c.Restart(1)
+		c.Restart(2)
+		if exists(t, c.DB(1), "token") {
+			t.Error("the key has outlived the downtime")
+		}
+	})
+}
+
 // TestStaleReadNeedsNoEarlierCallInTerm loses the quorum before a member has served any call under
 // the last leader.
 func TestStaleReadNeedsNoEarlierCallInTerm(t *testing.T) {

@@ -71,3 +71,32 @@ func (op *Op) decodeLease(d *decoder) {
 		*f = d.uvarint()
 	}
 }
+
+// SetsTTL reports whether an encoded envelope has an operation that may give a key a TTL. It also
+// does so for an envelope that cannot be decoded.
+func SetsTTL(envelope []byte) (sets bool) {
+	e, err := DecodeEnvelope(envelope)
+	for _, raw := range e.Batches {
+		b, err := DecodeBatch(raw)
+		if err == nil {
+			err = b.Ops(func(_ int, op *Op) error {
+				sets = sets || op.setsTTL()
+				return nil
+			})
+		}
+		if sets || err != nil {
+			return true
+		}
+	}
+	return err != nil
+}
+
+func (op *Op) setsTTL() bool {
+	switch op.Kind {
+	case Set, Add, Recreate:
+		return op.TTL != 0
+	case Txn:
+		return LongestTTL(op.Txn) > 0
+	}
+	return false
+}

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/leasetable"
+	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -31,9 +33,6 @@ const renewalsPerEntry = 1024
 // countDowntime must succeed before this member proposes any other command in its term. Otherwise
 // that command would replace the old wall clock, or create a lease against which the downtime must
 // not count.
-//
-// It first applies all earlier entries, behind raft's barrier. That is no command, so it leaves the
-// wall clock alone.
 func (n *Node) countDowntime() error {
 	term := n.Raft().CurrentTerm()
 	if n.counted.Load() == term {
@@ -44,11 +43,7 @@ func (n *Node) countDowntime() error {
 	if n.counted.Load() == term {
 		return nil
 	}
-	err := n.await(n.Raft().Barrier(EnqueueTimeout)) // applies the earlier leaders' entries, but is no command
-	if err == nil {
-		err = n.proposeDowntime(term)
-	}
-	if err != nil {
+	if err := n.proposeDowntime(term); err != nil {
 		n.entries.watchTransfer(err)
 		return notDone(fmt.Errorf("%w: %w", kv.ErrNoLeader, err))
 	}
@@ -59,7 +54,36 @@ func (n *Node) countDowntime() error {
 // LeasesSettled reports whether the times of the leases are final for this member's term as the leader.
 func (n *Node) LeasesSettled(term uint64) bool { return n.counted.Load() == term }
 
+// awaitEarlierTTLs waits until this leader has applied the commands in its log, if any key has a TTL
+// or gets one from them. raft commits those commands with the no-op that begins the term. Without
+// such keys, the downtime does not matter, and a failover pays nothing.
+func (n *Node) awaitEarlierTTLs(leadership context.Context) error {
+	applied := n.cfg.State.State().Index
+	anyTTL := n.cfg.Leases.AnyOwn()
+	var newest uint64
+	for index := n.Raft().LastIndex(); index > applied && (newest == 0 || !anyTTL); index-- {
+		var entry raft.Log
+		if err := n.log.GetLog(index, &entry); err != nil {
+			return err
+		}
+		if entry.Type == raft.LogCommand {
+			newest = max(newest, index)
+			anyTTL = anyTTL || command.SetsTTL(entry.Data)
+		}
+	}
+	if anyTTL && n.WaitApplied(leadership, n.cfg.Ctx, newest) != nil {
+		return raft.ErrNotLeader
+	}
+	return nil
+}
+
 func (n *Node) proposeDowntime(term uint64) error {
+	leadership := n.Leadership()
+	if n.Leads(term) && n.cfg.Dir.Denies(condition.Grade.MayApply) == nil {
+		if err := n.awaitEarlierTTLs(leadership); err != nil {
+			return err
+		}
+	}
 	st := n.cfg.State.State()
 	old := *hidden.Of(&st)
 	if !n.Leads(term) {
@@ -116,10 +140,7 @@ func (n *Node) renew(env command.Envelope, term uint64, leases []leasetable.Leas
 		raw = command.AppendOp(raw, &command.Op{Kind: command.Renew, Lease: uint64(l.ID), Term: term, Generation: l.Generation, TTL: command.Millis(remaining(l))})
 	}
 	env.Batches = [][]byte{raw}
-	return n.await(n.Raft().Apply(command.AppendEnvelope(nil, env), EnqueueTimeout))
-}
-
-func (n *Node) await(future raft.Future) error {
+	future := n.Raft().Apply(command.AppendEnvelope(nil, env), EnqueueTimeout)
 	n.endWithRaft(future)
 	return future.Error()
 }

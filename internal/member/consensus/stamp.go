@@ -10,8 +10,8 @@ import (
 
 // This file writes what only the leader knows into each entry.
 
-// termStart is when this member applied the first command of a term, or as the leader, the barrier
-// before that command. If it has counted the downtime, at is when the downtime began.
+// termStart is when this member applied the first command of a term, or as the leader, when it
+// began to propose. If it has counted the downtime, at is when the downtime began.
 type termStart struct {
 	term uint64
 	at   time.Time
