@@ -79,9 +79,20 @@
 //   - To refuse a DeleteRange, return [ErrPermissionDenied], [ErrInvalidArgument] or [ErrTooLarge].
 //     [ClearRange] then deletes its range in parts.
 //   - A wrapper that limits the rate of calls must allow for a Get for each record of a Find.
-//   - A transaction cannot tell where a wrapper keeps its keys. So [Table.In] uses the table's
-//     Prefix in the transaction's own store, which may be the wrong place. [Sub] is not affected.
-//     A table whose Store is nil also uses its Prefix in the transaction's store.
+//
+// If your wrapper changes neither keys nor values, give it a method that returns the store behind it:
+//
+//	func (w logged) Unwrap() kv.KV { return w.KV }
+//
+// [Table.In] and [Tx.For] use it to find the keys of a table or a queue in a transaction that another
+// store has begun. They never send a call to the store that it returns. The reads and writes of a
+// transaction do not go through a wrapper's Get and Set, so change values with a [Codec].
+//
+// Without Unwrap, begin the transaction on the Store of the table or queue. In other transactions,
+// calls return [ErrInvalidArgument] if a [Sub] above the wrapper would be lost, or if the store that
+// the wrapper embeds has other keys than the transaction. A wrapper that has its store in a named
+// field is taken to be the transaction's own store, and so is a nil Store. So a wrapper that changes
+// keys should use a named field.
 //
 // # Other names
 //

@@ -146,11 +146,11 @@ func (s *sub) stripResult(res *TxnResult) {
 }
 
 func (s *sub) View(ctx context.Context, fn func(*ReadTx) error, opts ...ReadOption) error {
-	return s.s.View(ctx, func(tx *ReadTx) error { return fn(tx.within(s.prefix)) }, opts...)
+	return s.s.View(ctx, func(tx *ReadTx) error { return fn(tx.within(s)) }, opts...)
 }
 
 func (s *sub) Update(ctx context.Context, fn func(*Tx) error) (Revision, error) {
-	return s.s.Update(ctx, func(tx *Tx) error { return fn(&Tx{*tx.within(s.prefix)}) })
+	return s.s.Update(ctx, func(tx *Tx) error { return fn(&Tx{*tx.within(s)}) })
 }
 
 func (s *sub) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Item, error] {

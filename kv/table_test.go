@@ -32,7 +32,7 @@ func TestTableInTransactionOfAnotherStore(t *testing.T) {
 			"another tenant":  {a, kv.Sub(db, "b/"), ""},
 			"another cluster": {db, replkvtest.Open(t), ""},
 			"no store":        {a, nil, "a/users/k"},
-			"a wrapper":       {a, struct{ kv.KV }{db}, "a/users/k"},
+			"a wrapper":       {a, struct{ kv.KV }{db}, ""},
 		} {
 			table := users(c.table, byAge)
 			_, err := c.begins.Update(ctx, func(tx *kv.Tx) error { return table.In(tx).Set("k", user{}) })

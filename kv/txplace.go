@@ -12,55 +12,79 @@ import (
 
 // For returns a view of the transaction that has the keys of s. Use it if one Update needs a store
 // and a Sub of it. Table.In and the like call it by themselves. Calls of the view return
-// ErrInvalidArgument for keys outside the store that has begun the transaction, and if s belongs to
-// another cluster.
+// ErrInvalidArgument for keys outside the store that has begun the transaction, if s belongs to
+// another cluster, and if a wrapper hides where the keys of s are; see "Wrappers" in the package's
+// documentation.
 //
-// s is a *replkv.DB, a *client.Client, or a Sub of one. For any other KV, such as nil or a wrapper,
-// the result is t. So it is for the store that has begun the transaction, even if t comes from
-// Tx.Sub.
+// If s is nil, or is the store that has begun the transaction, the result is t, even if t comes
+// from Tx.Sub.
 func (t *Tx) For(s KV) *Tx { return &Tx{*t.ReadTx.For(s)} }
 
 // For is like Tx.For.
 func (t *ReadTx) For(s KV) *ReadTx {
-	from, ok := t.from.(capability.StoreMatcher[KV])
-	if !ok {
-		return t
-	}
 	root, prefix := unwrap(s)
-	serves, known := from.Serves(root)
-	if !known || (serves && prefix == t.store) {
+	base, serves, known := t.locate(root)
+	if (!known && t.alreadyAt(root, prefix)) || (known && serves && base+prefix == t.store) {
 		return t
 	}
 	view := *t
-	view.prefix, view.store = prefix, prefix
+	switch {
+	case !known:
+		view.misplaced = fmt.Errorf("%w: the transaction cannot tell where the wrapper %T keeps its keys; "+
+			"give it a method Unwrap() kv.KV, or begin the transaction on the Store of the table or queue", ErrInvalidArgument, root)
+	case !serves:
+		view.misplaced = fmt.Errorf("%w: the transaction belongs to another cluster than the table or queue", ErrInvalidArgument)
+	}
+	view.prefix = base + prefix
+	view.store = view.prefix
 	if strings.HasPrefix(t.prefix, t.inside) {
 		view.inside = t.prefix
-	}
-	if !serves {
-		view.misplaced = fmt.Errorf("%w: the transaction belongs to another cluster than the table or queue", ErrInvalidArgument)
 	}
 	return &view
 }
 
-// within returns the transaction as a Sub of its store begins it.
-func (t *ReadTx) within(prefix string) *ReadTx {
-	view := t.Sub(prefix)
+// within returns the transaction as s begins it. t comes from the store that s is a Sub of.
+func (t *ReadTx) within(s *sub) *ReadTx {
+	view := t.Sub(s.prefix)
 	view.store = view.prefix
+	view.parent = t
+	view.parentStore = s.s
 	return view
 }
 
-// unwrap returns the store that s is a Sub of, and the prefix. If s is no Sub, that is s itself.
-func unwrap(s KV) (root KV, prefix string) {
-	for {
-		switch view := s.(type) {
-		case *sub:
-			s, prefix = view.s, view.prefix+prefix
-		case subStore:
-			s = view.sub
-		default:
-			return s, prefix
+// locate returns the prefix that a result of unwrap has in the transaction's snapshot. The place of a
+// wrapper is known if a Sub of it has begun the transaction, because the wrapper has then shown it.
+func (t *ReadTx) locate(root KV) (prefix string, serves, known bool) {
+	if from, ok := t.from.(capability.StoreMatcher[KV]); ok {
+		if serves, known := from.Serves(root); known {
+			return "", serves, true
 		}
 	}
+	for ; t.parent != nil; t = t.parent {
+		if store, below := unwrap(t.parentStore); below == "" && sameStore(store, root) {
+			return t.parent.prefix, true, true
+		}
+	}
+	return "", false, false
+}
+
+// alreadyAt reports whether the transaction can be taken to have the keys of Sub(wrapper, prefix),
+// although the wrapper's place is unknown.
+//
+// A wrapper may change keys, so the store that it embeds is no reason to move the transaction. But if
+// that store is elsewhere, the transaction has most likely not been begun through the wrapper.
+func (t *ReadTx) alreadyAt(wrapper KV, prefix string) bool {
+	inner := embeddedStore(wrapper)
+	if _, ok := t.from.(capability.StoreMatcher[KV]); !ok || inner == nil {
+		return prefix == "" || t.prefix == t.store+prefix
+	}
+	root, below := unwrap(inner)
+	base, serves, known := t.locate(root)
+	if !known {
+		return t.alreadyAt(root, below+prefix)
+	}
+	place := base + below + prefix
+	return serves && (place == t.store || place == t.prefix)
 }
 
 func (t *ReadTx) checkKey(key string) error {

@@ -54,7 +54,7 @@ type Store struct {
 
 var _ concurrency.Store = (*Store)(nil)
 
-// New returns a Store that passes all calls on to store, which is a *replkv.DB or a *client.Client.
+// New returns a Store that passes all calls on to store, such as a *replkv.DB or a *client.Client.
 func New(store concurrency.Store, o Options) *Store {
 	if o.TracerProvider == nil {
 		o.TracerProvider = otel.GetTracerProvider()
@@ -64,6 +64,10 @@ func New(store concurrency.Store, o Options) *Store {
 	}
 	return &Store{store, o, o.TracerProvider.Tracer("github.com/replkv/replkv/otel")}
 }
+
+// Unwrap returns the store that s passes its calls on to. A transaction needs it to find the keys of
+// a table or a queue; see kv.Tx.For.
+func (s *Store) Unwrap() kv.KV { return s.store }
 
 type stoppable interface{ Done() <-chan struct{} }
 
