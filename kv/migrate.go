@@ -293,7 +293,6 @@ func (m *migration[T]) prepare(item Item) (*recordWrite[T], error) {
 	if err != nil {
 		return nil, err
 	}
-	w.raw = bytes.Clone(w.raw) // a Codec may reuse its buffer
 	w.Lease = item.Lease
 	m.prepared[version] = w
 	return w, nil
