@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"cmp"
 	"context"
 	"errors"
 )
@@ -12,8 +13,11 @@ import (
 // It works in batches, and deletes each record with its index rows in one transaction. Only the
 // rows of a record that is written all the time are removed after the record, and Count includes
 // them until then. If Clear fails, call it again.
+//
+// Clear returns ErrInvalidArgument if the table's Prefix ends in a letter or a digit, because the
+// keys of another table could begin with it.
 func (t IndexedTable[T]) Clear(ctx context.Context) error {
-	if err := t.validate(); err != nil {
+	if err := cmp.Or(t.validate(), checkPrefixEnd("Clear", t.Prefix)); err != nil {
 		return err
 	}
 	began, err := freshRevision(ctx, t.Store)

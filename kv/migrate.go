@@ -27,6 +27,9 @@ import (
 // has stored batches before that, its error also matches ErrOutcomeUnknown. The next call stops at
 // the same record, with OutcomeNotDone.
 //
+// Migrate returns ErrInvalidArgument if the table's Prefix ends in a letter or a digit, because
+// the keys of another table could begin with it.
+//
 // If a table has no Prefix because it takes a whole Sub, migrate a table on the parent store, with
 // the prefix of the Sub as its Prefix.
 func (t Table[T]) Migrate(ctx context.Context, progress string, change func(T) T) error {
@@ -99,7 +102,7 @@ func (m *migration[T]) validate() error {
 	case All().under(prefix).Contains(m.progress):
 		return invalid("the progress key %q lies inside the table; choose a key that does not begin with %q", m.progress, prefix)
 	}
-	return nil
+	return checkPrefixEnd("Migrate", m.records.Prefix)
 }
 
 func (m *migration[T]) run(ctx context.Context) error {
