@@ -140,7 +140,7 @@ func (t IndexedTable[T]) position(name string) int {
 //	list + a zero byte          see indexplace.go
 //	rows/NAME/VALUE + KEY       a row of an index; its value is empty
 //	rows/NAME/VALUE             a row of a unique index; its value is KEY
-//	leases/...                  see ttlLeases
+//	leases/...                  see indexttl.go
 //	state/, marks/, stale/      see indexmarks.go
 //	sweep/                      see indexsweep.go
 //

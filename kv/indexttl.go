@@ -1,0 +1,97 @@
+package kv
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/retry"
+)
+
+// This file gives a record with a TTL and its index rows one lease. A transaction cannot attach other
+// keys to a lease that it creates. So a temporary key with that TTL comes first, and is deleted after
+// the write. Unlike a lease from Grant, such a lease ends with its last key, and any KV can create it.
+
+const (
+	// cleanupWait is how long a call waits for the deletion of its temporary keys.
+	cleanupWait = time.Second
+	// cleanupTimeout and cleanupAttempts limit that deletion, which goes on in the background. If it
+	// fails, the keys end with their leases.
+	cleanupTimeout  = time.Minute
+	cleanupAttempts = 3
+	// fenceTTL is far longer than an abandoned request can be on its way.
+	fenceTTL = 30 * time.Second
+)
+
+// ttlLeases gives each write with a TTL a lease. Call release after the writes, even if err is not nil.
+func (t IndexedTable[T]) ttlLeases(ctx context.Context, writes []*recordWrite[T]) (release func(), err error) {
+	writes = slices.DeleteFunc(slices.Clone(writes), func(w *recordWrite[T]) bool { return w.TTL == 0 })
+	if len(writes) == 0 {
+		return func() {}, nil
+	}
+	prefix := t.indexPrefix() + "leases/" + rand.Text() + "/"
+	var keys []string
+	var create, remove Txn
+	for i, w := range writes {
+		keys = append(keys, prefix+strconv.Itoa(i))
+		op := SetOp(keys[i], nil)
+		op.TTL = w.TTL
+		create.Then = append(create.Then, op)
+		remove.Then = append(remove.Then, DeleteOp(op.Range))
+	}
+	create.If = []Compare{Absent(keys[0])} // see fenced
+	release = func() { cleanUp(ctx, t.Store, remove) }
+	if _, err := commitTxn(ctx, t.Store, create); err != nil {
+		if OutcomeOf(err) == OutcomeNotDone {
+			return func() {}, err
+		}
+		remove = fenced(remove, keys[0])
+		return release, withOutcome(err, OutcomeNotDone)
+	}
+	items, err := t.Store.GetMany(ctx, keys...)
+	if err != nil {
+		return release, withOutcome(err, OutcomeNotDone)
+	}
+	for i, w := range writes {
+		if w.Lease = items[keys[i]].Lease; w.Lease == 0 {
+			return release, notDone("", fmt.Errorf("%w: the TTL of %q passed before the record was written", ErrLeaseNotFound, w.key))
+		}
+	}
+	return release, nil
+}
+
+// fenced is for a deletion that may overtake the creation of the temporary keys. If the first key does
+// not exist yet, a short-lived fence takes its place, and makes the creation fail.
+func fenced(remove Txn, first string) Txn {
+	fence := SetOp(first, []byte("fence"))
+	fence.TTL = fenceTTL
+	remove.If = []Compare{ValueIs(first, nil)}
+	remove.Else = []Op{fence}
+	return remove
+}
+
+// cleanUp commits remove even if ctx is done, but then does not wait for it.
+func cleanUp(ctx context.Context, s KV, remove Txn) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		// The caller's trace function must not run after the call has returned.
+		ctx, cancel := context.WithTimeout(TraceWrites(context.WithoutCancel(ctx), nil), cleanupTimeout)
+		defer cancel()
+		for range cleanupAttempts {
+			_, err := commitTxn(ctx, s, remove)
+			if err == nil || ctx.Err() != nil || (OutcomeOf(err) == OutcomeNotDone && !retry.Passes(err)) {
+				return
+			}
+		}
+	}()
+	waiting, cancel := context.WithTimeout(ctx, cleanupWait)
+	defer cancel()
+	select {
+	case <-done:
+	case <-waiting.Done():
+	}
+}
