@@ -13,9 +13,12 @@ import (
 // Build adds the declared indexes that the table does not have yet, and fills them from its
 // records. The table can be read and written meanwhile, also by programs that do not declare these
 // indexes. Only a unique index refuses their writes (ErrUnknownIndex), from shortly before Build
-// returns; see Index.Dormant. Build goes through the records that exist when it begins. Lookups
-// find later records, too, because their writers index or mark them. It also removes the copies of
-// records that the library keeps up to v0.5.0 for indexes that a writer does not declare.
+// returns. Until Build has completed a unique index, programs that declare it cannot give a record a
+// new value of it (ErrIndexNotReady). Index.Dormant avoids both refusals.
+//
+// Build goes through the records that exist when it begins. Lookups find later records, too, because
+// their writers index or mark them. It also removes the copies of records that the library keeps up
+// to v0.5.0 for indexes that a writer does not declare.
 //
 // Build returns immediately if all indexes are ready, so you can call it whenever your program
 // starts, on any number of members. If it fails, call it again. If two records have the same value

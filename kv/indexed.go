@@ -21,8 +21,9 @@ import (
 //
 // Each write changes the record and its index rows in one transaction. The store has a list of the
 // table's indexes, which the first write to an empty table creates. An index that you declare later
-// has no effect until you call Build. Releases of a program with different indexes can use the
-// table at the same time; see docs/indexes.md.
+// needs Build. If it is unique and not Dormant, a write that gives a record a new value of it returns
+// ErrIndexNotReady until Build has completed. Releases of a program with different indexes can use
+// the table at the same time; see docs/indexes.md.
 //
 // The records are stored as in a Table with the same Prefix and Codec. Writes that do not go
 // through the IndexedTable bypass the indexes. A lookup then misses records, but never returns one
@@ -51,7 +52,7 @@ type Index[T any] struct {
 	Values func(T) []string
 	// Dormant keeps this program from adding the index. It maintains the index once another program
 	// has. Release a unique index like this first, because it refuses the writes of programs that
-	// do not declare it.
+	// do not declare it. A Dormant index accepts duplicates until it has been built.
 	Dormant bool
 }
 
@@ -61,7 +62,8 @@ var (
 	// declare, so the program cannot write to the table. It also means that the program reads or
 	// builds an index with another Unique.
 	ErrUnknownIndex = newResult("unknown index")
-	// ErrIndexNotReady means that an index cannot be read, because Build has not completed it.
+	// ErrIndexNotReady means that an index cannot be read, because Build has not completed it. If
+	// the index is unique, it also means that a write cannot give a record a new value of it.
 	ErrIndexNotReady = newResult("index is not ready")
 )
 

@@ -11,6 +11,7 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/replkvtest"
+	"github.com/replkv/replkv/tuple"
 )
 
 func TestInsertsWithoutAListMayFillATransaction(t *testing.T) {
@@ -62,16 +63,16 @@ func TestInsertWithoutAListStoresNone(t *testing.T) {
 func TestLaterInsertWithoutAListNoticesResetAndBuild(t *testing.T) {
 	for name, change := range map[string]func(*testing.T, kv.KV){
 		"reset": func(t *testing.T, s kv.KV) { must(t, errOnly(kv.ClearRange(t.Context(), s, kv.All()))) },
-		"Build": func(t *testing.T, s kv.KV) { must(t, users(s, byEmail).Build(t.Context())) },
+		"Build": func(t *testing.T, s kv.KV) { must(t, users(s, byAge).Build(t.Context())) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			onBoth(t, func(t *testing.T, s kv.KV) {
 				s = kv.Sub(s, "tenant/")
 				put(t, kv.Table[user]{Store: s, Prefix: "users/"}, "plain", user{})
-				put(t, users(s, byEmail), "first", user{})
+				put(t, users(s, byAge), "first", user{})
 				racing := beforeCommits{s, sync.OnceFunc(func() { change(t, s) })}
-				put(t, users(racing, byEmail), "ann", user{Email: "ann@"})
-				wantKeys(t, users(s, byEmail).Find(t.Context(), "email", kv.All()), "ann")
+				put(t, users(racing, byAge), "ann", user{Age: 30})
+				wantKeys(t, users(s, byAge).Find(t.Context(), "age", kv.Key(tuple.Int(30))), "ann")
 			})
 		})
 	}

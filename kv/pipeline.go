@@ -161,7 +161,7 @@ func (p *pipeline[W]) run(b *bulkBatch[W], writes []*queued[W]) error {
 }
 
 func blamesWrites(err error) bool {
-	causes := []error{ErrTooLarge, ErrInvalidArgument, ErrLeaseNotFound, ErrPermissionDenied, ErrConflict}
+	causes := []error{ErrTooLarge, ErrInvalidArgument, ErrLeaseNotFound, ErrPermissionDenied, ErrConflict, ErrIndexNotReady}
 	_, duplicate := errors.AsType[*UniqueError](err)
 	return OutcomeOf(err) == OutcomeNotDone && !errors.Is(err, ErrNoLeader) && (duplicate || slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) }))
 }

@@ -58,10 +58,10 @@ func TestBusyBatchWithoutAList(t *testing.T) {
 func TestNoWriteWithoutAListOutlivesAReset(t *testing.T) {
 	ann := user{Email: "ann@"}
 	for name, write := range map[string]func(*testing.T, kv.IndexedTable[user]){
-		"Set": func(t *testing.T, table kv.IndexedTable[user]) { put(t, table, "ann", ann) },
+		"Set": func(t *testing.T, table kv.IndexedTable[user]) { put(t, table, "ann", user{}) },
 		"BulkWriter": func(t *testing.T, table kv.IndexedTable[user]) {
 			w := table.BulkWriter(t.Context())
-			must(t, errors.Join(w.Set("ann", ann), w.Set("bob", user{}), w.Set("cem", user{}), w.Flush()))
+			must(t, errors.Join(w.Set("ann", user{}), w.Set("bob", user{}), w.Set("cem", user{}), w.Flush()))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -74,6 +74,7 @@ func TestNoWriteWithoutAListOutlivesAReset(t *testing.T) {
 					reset.Do(func() { must(t, errOnly(kv.ClearRange(t.Context(), tenant, kv.All()))) })
 				}}
 				write(t, users(racing, byEmail))
+				put(t, users(tenant, byEmail), "ann", ann) // is refused unless the write has stored the list
 				_, err := users(tenant, byEmail).Set(t.Context(), "twin", ann)
 				wantDuplicate(t, err, kv.UniqueError{Index: "email", Value: "ann@", Key: "twin", Holder: "ann"})
 			})
