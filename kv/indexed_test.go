@@ -89,6 +89,7 @@ func wantDuplicate(t *testing.T, err error, want kv.UniqueError) {
 func TestFind(t *testing.T) {
 	onBoth(t, func(t *testing.T, s kv.KV) {
 		ctx, table := t.Context(), users(kv.Sub(s, "tenant/"), byEmail, byAge, byTag)
+		table.Codec = uncheckedJSON{} // it changes a tag below, and the index must follow
 		refused[kv.Entry[user]](t, kv.ErrNotFound)(table.Lookup(ctx, "email", "a@"))
 		put(t, table, "ann", user{"a@", 100, []string{"x", "x\x00", "x"}})
 		put(t, table, "bob", user{"b@ b2@", 9, []string{"xy", ""}})

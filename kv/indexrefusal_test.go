@@ -2,6 +2,7 @@ package kv_test
 
 import (
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"testing"
@@ -16,6 +17,11 @@ import (
 type writeOnly int
 
 func (writeOnly) MarshalText() ([]byte, error) { return []byte("text"), nil }
+
+type uncheckedJSON struct{}
+
+func (uncheckedJSON) Marshal(v any) ([]byte, error)      { return json.Marshal(v) }
+func (uncheckedJSON) Unmarshal(data []byte, v any) error { return json.Unmarshal(data, v) }
 
 func TestIndexedTableRefusesWhatItCannotDecode(t *testing.T) {
 	type record struct {
@@ -35,7 +41,9 @@ func TestIndexedTableRefusesWhatItCannotDecode(t *testing.T) {
 		{record{Month: time.March}, cipher.Codec(nil), kv.ErrInvalidArgument, 400},
 		{record{Month: &time.Time{}}, nil, kv.ErrInvalidArgument, 400},
 		{record{Month: time.UTC}, nil, kv.ErrInvalidArgument, 400},
-		{record{Number: new(writeOnly)}, nil, kv.ErrUndecodable, 500},
+		{record{Number: new(writeOnly)}, nil, kv.ErrInvalidArgument, 400},
+		{record{Month: time.March}, uncheckedJSON{}, kv.ErrInvalidArgument, 400},
+		{record{Number: new(writeOnly)}, uncheckedJSON{}, kv.ErrUndecodable, 500},
 	} {
 		table := kv.IndexedTable[record]{Store: db, Prefix: "t/", Codec: c.codec}
 		_, set := table.Set(ctx, "k", c.value)

@@ -1,14 +1,22 @@
-// Package jsonvalue is the default encoding of the values of tables and queues: JSON, with checks
-// for lost data.
+// Package jsonvalue is the default encoding of the values of tables and queues. It is JSON, but it
+// refuses what package json loses by itself:
+//
+//   - a string that is not UTF-8
+//   - bytes that do not decode into the type
+//   - an integer beyond 2^53 in an empty interface
+//   - a struct whose data JSON cannot see
+//   - a field that another hides
+//
+// What a type's own marshaler or unmarshaler chooses is no loss. Neither is an unexported field beside
+// exported ones.
 package jsonvalue
 
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"reflect"
-	"strings"
-	"sync"
 )
 
 // Codec is a kv.Codec. It takes each value to have its dynamic type.
@@ -33,192 +41,93 @@ func (Codec) MarshalAs(v any, t reflect.Type) ([]byte, error) { return Marshal(v
 // Unmarshal is json.Unmarshal.
 func (Codec) Unmarshal(data []byte, v any) error { return json.Unmarshal(data, v) }
 
-// Marshal encodes a value of type t. It refuses one that JSON encodes without an error, but
-// certainly stores wrong. The common case costs two searches of the encoding, and a look at the
-// value's interfaces that have methods.
+// Marshal encodes a value of type t, unless a part of it would be lost. The error names that part.
+//
+// JSON calls a marshaler with a pointer receiver only if it reaches the value through a pointer.
+// Calling it is right for big.Int, but wrong for a marshaler that hides a password. So Marshal uses a
+// pointer only if the value does not read back without one.
 func Marshal(value any, t reflect.Type) ([]byte, error) {
-	raw, err := marshalJSON(value, t)
+	v := reflect.ValueOf(value)
+	if t.Kind() == reflect.Interface {
+		v = reflect.New(t).Elem()
+		if value != nil {
+			v.Set(reflect.ValueOf(value))
+		}
+	}
+	raw, err := encode(value, v)
+	if err == nil {
+		return raw, nil
+	}
+	switch skips, harmed := skippedMarshalers(v); {
+	case !skips:
+		return nil, err
+	case harmed != nil:
+		return nil, fmt.Errorf("%w; a pointer to the whole value does not help, because %w", err, harmed)
+	}
+	pointer := pointerTo(v)
+	return encode(pointer.Interface(), pointer.Elem())
+}
+
+// encode encodes value, and checks the result against v, which is value or what it points to.
+func encode(value any, v reflect.Value) ([]byte, error) {
+	raw, err := json.Marshal(value)
 	if err != nil {
 		return nil, err
 	}
-	if bytes.Contains(raw, []byte(`\ufffd`)) || bytes.Contains(raw, []byte("\ufffd")) { // JSON may have replaced invalid UTF-8
-		w := partWalk{search: &texts, match: func(v reflect.Value) bool { return isBinary(v.String()) && isEncodedIn(raw, v.String()) }}
-		if path, _, found := w.find(valueOf(value, t), texts.routeOf(t), 0); found {
-			return nil, fmt.Errorf("%s is a string with binary data, which JSON would change; use []byte instead", partName(path))
-		}
+	if err := checkText(raw, v); err != nil {
+		return nil, err
 	}
-	if r := interfaces.routeOf(t); r != nil {
-		if err := checkErrors(raw, valueOf(value, t), r); err != nil {
-			return nil, err
-		}
+	if factsOf(v.Type()).plain {
+		return raw, nil
+	}
+	if err := checkParts(raw, v); err != nil {
+		return nil, err
 	}
 	return raw, nil
 }
 
-// checkErrors refuses a value that its own type cannot decode, if it has an error whose text is
-// lost. Any other interface is accepted, because a reader may use another type.
-func checkErrors(raw []byte, v reflect.Value, r *route) error {
-	w := partWalk{search: &interfaces, match: func(part reflect.Value) bool { return !part.IsNil() && part.Elem().Type().Implements(errorType) }}
-	if _, _, found := w.find(v, r, 0); !found || json.Unmarshal(raw, reflect.New(v.Type()).Interface()) == nil {
-		return nil
+// checkParts decodes raw only if the types of v's parts do not show what that would give.
+func checkParts(raw []byte, v reflect.Value) error {
+	found := findLosses(v)
+	if found.certain != nil {
+		return found.certain
 	}
-	w.match = func(part reflect.Value) bool { return losesText(raw, part) }
-	if path, part, found := w.find(v, r, 0); found {
-		return fmt.Errorf("%s has the interface type %v, and JSON would lose the text of its error; use a string instead", partName(path), part.Type())
+	if !found.needsDecoding && !mayBeTooDeep(raw) {
+		return found.missingFrom(reflect.Value{})
 	}
-	return nil
+	back, err := decode(raw, v.Type())
+	if err != nil {
+		return explainUndecodable(v, err)
+	}
+	if !v.CanAddr() {
+		back = unaddressable(back) // so that the same marshalers apply
+	}
+	return found.missingFrom(back)
 }
 
-var errorType = reflect.TypeFor[error]()
+// maxDepth is the deepest nesting that package json decodes. It encodes any depth.
+const maxDepth = 10_000
 
-// valueOf is like reflect.ValueOf, but keeps the type t if that is an interface.
-func valueOf(value any, t reflect.Type) reflect.Value {
-	if t.Kind() == reflect.Interface {
-		return pointerTo(value, t).Elem()
-	}
-	return reflect.ValueOf(value)
+func mayBeTooDeep(raw []byte) bool {
+	return len(raw) > 2*maxDepth && bytes.Count(raw, []byte("{"))+bytes.Count(raw, []byte("[")) > maxDepth
 }
 
-func partName(path string) string {
-	if path == "" {
-		return "the value"
-	}
-	return "field " + strings.TrimPrefix(path, ".")
-}
+var errDecoderPanics = errors.New("the decoder panics")
 
-// partSearch selects parts of values by their type.
-type partSearch struct {
-	wants  func(reflect.Type) bool
-	enters func(reflect.Type) bool // whether to look at the contents of a type that is not wanted
-	routes sync.Map                // from reflect.Type to *route
-}
-
-var (
-	texts = partSearch{
-		wants:  func(t reflect.Type) bool { return t.Kind() == reflect.String },
-		enters: func(reflect.Type) bool { return true },
-	}
-	interfaces = partSearch{
-		wants: func(t reflect.Type) bool { return t.Kind() == reflect.Interface && t.NumMethod() > 0 },
-		enters: func(t reflect.Type) bool { // JSON can decode anything into an empty interface
-			return t.Kind() != reflect.Interface && !decodesJSON(t)
-		},
-	}
-)
-
-// route leads to the wanted parts of a type's values. It is nil for a type that has none.
-type route struct {
-	wanted    bool
-	key, elem *route
-	fields    []fieldRoute
-}
-
-type fieldRoute struct {
-	index int
-	*route
-}
-
-func (s *partSearch) routeOf(t reflect.Type) *route {
-	r, ok := s.routes.Load(t)
-	if !ok {
-		r = s.build(t, map[reflect.Type]*route{})
-		s.routes.Store(t, r)
-	}
-	return r.(*route)
-}
-
-func (s *partSearch) build(t reflect.Type, built map[reflect.Type]*route) *route {
-	if r, ok := built[t]; ok || !s.reaches(t, map[reflect.Type]bool{}) {
-		return r
-	}
-	r := &route{wanted: s.wants(t)}
-	built[t] = r
-	switch t.Kind() {
-	case reflect.Map:
-		r.key, r.elem = s.build(t.Key(), built), s.build(t.Elem(), built)
-	case reflect.Pointer, reflect.Slice, reflect.Array:
-		r.elem = s.build(t.Elem(), built)
-	case reflect.Struct:
-		for f := range encodedFields(t) {
-			if inner := s.build(f.Type, built); inner != nil {
-				r.fields = append(r.fields, fieldRoute{f.Index[0], inner})
-			}
+// decode returns an addressable value of type t.
+func decode(raw []byte, t reflect.Type) (back reflect.Value, err error) {
+	defer func() {
+		if recover() != nil { // an unmarshaler may expect only what its marshaler writes
+			err = errDecoderPanics
 		}
-	}
-	return r
+	}()
+	back = reflect.New(t).Elem()
+	return back, json.Unmarshal(raw, back.Addr().Interface())
 }
 
-// reaches reports whether values of type t can have wanted parts.
-func (s *partSearch) reaches(t reflect.Type, seen map[reflect.Type]bool) bool {
-	if s.wants(t) || seen[t] || !s.enters(t) {
-		return s.wants(t)
-	}
-	seen[t] = true
-	switch t.Kind() {
-	case reflect.Map:
-		return s.reaches(t.Key(), seen) || s.reaches(t.Elem(), seen)
-	case reflect.Pointer, reflect.Slice, reflect.Array:
-		return s.reaches(t.Elem(), seen)
-	case reflect.Struct:
-		for f := range encodedFields(t) {
-			if s.reaches(f.Type, seen) {
-				return true
-			}
-		}
-	}
-	return t.Kind() == reflect.Interface
-}
-
-// partWalk follows a route through one value.
-type partWalk struct {
-	search *partSearch
-	match  func(reflect.Value) bool
-	cyclic bool
-}
-
-// find returns the first wanted part that matches, and its path in the syntax of Go. It gives up at
-// a cycle, which a marshaler may have hidden from JSON.
-func (w *partWalk) find(v reflect.Value, r *route, depth int) (path string, part reflect.Value, found bool) {
-	depth++
-	if depth > maxSkipDepth {
-		w.cyclic = true
-	}
-	if r == nil || w.cyclic {
-		return "", v, false
-	}
-	if r.wanted && w.match(v) {
-		return "", v, true
-	}
-	switch v.Kind() {
-	case reflect.Interface:
-		if !v.IsNil() {
-			return w.find(v.Elem(), w.search.routeOf(v.Elem().Type()), depth)
-		}
-	case reflect.Pointer:
-		if !v.IsNil() {
-			return w.find(v.Elem(), r.elem, depth)
-		}
-	case reflect.Slice, reflect.Array:
-		for i := range v.Len() {
-			if path, part, found := w.find(v.Index(i), r.elem, depth); found {
-				return fmt.Sprintf("[%d]%s", i, path), part, true
-			}
-		}
-	case reflect.Map:
-		for entries := v.MapRange(); entries.Next(); {
-			if _, part, found := w.find(entries.Key(), r.key, depth); found {
-				return "[a key]", part, true
-			}
-			if path, part, found := w.find(entries.Value(), r.elem, depth); found {
-				return fmt.Sprintf("[%#v]%s", entries.Key(), path), part, true
-			}
-		}
-	case reflect.Struct:
-		for _, f := range r.fields {
-			if path, part, found := w.find(v.Field(f.index), f.route, depth); found {
-				return "." + v.Type().Field(f.index).Name + path, part, true
-			}
-		}
-	}
-	return "", v, false
+// pointerTo returns a pointer to a copy of v.
+func pointerTo(v reflect.Value) reflect.Value {
+	p := reflect.New(v.Type())
+	p.Elem().Set(v)
+	return p
 }

@@ -3,164 +3,200 @@ package jsonvalue
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"reflect"
-	"regexp"
+	"slices"
+	"strconv"
 	"strings"
-	"syscall"
-	"unicode/utf8"
 )
 
-// This file decides which strings and errors JSON certainly stores wrong.
+// losses finds the parts of a value that JSON does not bring back by itself.
+type losses struct {
+	walk
+	// likely has the losses that an unmarshaler of the program may make up for, for example by compiling a
+	// pattern again, or by decoding numbers with UseNumber. Nothing makes up for a certain one.
+	likely  []loss
+	certain error
+	// needsDecoding is true if only the decoder can tell whether it accepts the value.
+	needsDecoding bool
 
+	seen map[reference]bool // set for a decoded copy, to which an unmarshaler may have added a cycle
+	// outermost is the length of the path to the last interface that is in no other.
+	outermost int
+}
+
+type loss struct {
+	// place is the name of the part, or of the interface that it is in. A copy may have other types there.
+	place string
+	err   error
+}
+
+func findLosses(v reflect.Value) *losses { return new(losses).search(v) }
+
+func (l *losses) search(v reflect.Value) *losses {
+	l.visit = l.check
+	l.run(v)
+	return l
+}
+
+// missingFrom returns the first likely loss whose part the decoded copy lacks. back is the zero Value
+// if no unmarshaler is involved.
+func (l *losses) missingFrom(back reflect.Value) error {
+	if len(l.likely) == 0 {
+		return nil
+	}
+	restored := map[string]bool{}
+	if back.IsValid() {
+		for _, kept := range (&losses{seen: map[reference]bool{}}).search(back).likely {
+			restored[kept.place] = true
+		}
+	}
+	for _, lost := range l.likely {
+		if !restored[lost.place] {
+			return lost.err
+		}
+	}
+	return nil
+}
+
+// add notes a likely loss of the field of p with this name, or of p itself if the name is empty.
+func (l *losses) add(p part, name, problem string) {
+	at := l.walk
+	if name != "" {
+		at.path = append(slices.Clip(at.path), step{name: name})
+	}
+	err := fmt.Errorf("%s %s", at.name(), problem)
+	if p.untyped {
+		at.path = at.path[:l.outermost]
+	}
+	l.likely = append(l.likely, loss{at.name(), err})
+}
+
+// The problems of a part, as they follow its name.
 const (
-	// lineControls never make a string binary.
-	lineControls = "\t\n\r"
-	// logControls occur in logs, but some are also tags of package tuple.
-	logControls = lineControls + "\a\b\v\f\x1b"
+	isHidden       = `is hidden by another field with its name; rename it, or tag it with json:"-"`
+	isBesideMethod = `is hidden by the %s of the embedded field %s; give that field a name, or tag this one with json:"-"`
+	isInvisible    = `has the type %v, whose data JSON cannot see; give that type a marshaler and an unmarshaler, use another type, or set a Codec`
+	isRounded      = "has an integer beyond 2^53 in an interface, which JSON would round; use a concrete type or a string"
+	needsPointer   = "has the type %v, whose marshaler JSON calls only through a pointer; use a pointer"
 )
 
-// isBinary tells binary data from text in another encoding, for which programs rely on JSON's
-// replacement.
-func isBinary(s string) bool {
-	if utf8.ValidString(s) || !hasControl(s, lineControls) {
-		return false
-	}
-	return hasControl(s, logControls) || isTuple(s) || isTupleAmongNames(s)
-}
-
-func hasControl(s, except string) bool {
-	return strings.ContainsFunc(s, func(r rune) bool { return r < ' ' && !strings.ContainsRune(except, r) })
-}
-
-// elementSize returns the length of the element of package tuple that s begins with, or 0. It knows
-// only those whose tags also occur in logs.
-func elementSize(s string) int {
+func (l *losses) check(p part) bool {
 	switch {
-	case len(s) >= 8 && (s[0] == '\x1b' || s[0] == '\r'): // an integer of seven bytes
-		return 8
-	case len(s) >= 9 && s[0] == '\f' && s[1] >= 0x7f: // a negative integer of eight bytes
-		return 9
-	case len(s) >= 13 && s[0] == '0' && s[9] <= 1e9>>24: // a time, which ends with its nanoseconds
-		return 13
-	}
-	return 0
-}
-
-func isTuple(s string) bool {
-	for n := elementSize(s); n > 0; n = elementSize(s) {
-		s = s[n:]
-	}
-	return s == ""
-}
-
-// separators divide the parts of a key.
-const separators = "/:-_|#.="
-
-// likelyText matches what begins with a terminal's command, has one within the length of an
-// integer, or begins with a digit that could only be the tag of a time billions of years ago.
-var likelyText = regexp.MustCompile(`(?s)^(([\r\x1b].{0,4})?\x1b\[[0-9;?]*[A-Za-z]|0[\x00-\x7e])`)
-
-// isTupleAmongNames reports whether s is a key such as "orders/" + element + "/items": all that is
-// not an element is printable. To tell it from a log, a separator must begin any name after an
-// element, and end any name with a space before one. After a slash, an integer counts even if it
-// looks like text, because a refusal loses nothing.
-func isTupleAmongNames(s string) bool {
-	var afterElement, afterSlash, inSentence bool
-	for s != "" {
-		counts := (afterSlash && s[0] != '0') || !likelyText.MatchString(s)
-		if n := elementSize(s); n > 0 && !inSentence && counts {
-			s = s[n:]
-			afterElement = true
-			continue
+	case l.certain != nil || (l.seen != nil && !isFirstVisit(l.seen, p.Value)):
+		return false
+	case p.isHidden():
+		if !isEmpty(p.Value) {
+			l.add(p, "", isHidden)
 		}
-		r, n := utf8.DecodeRuneInString(s)
-		separates := strings.ContainsRune(separators, r)
-		if r < ' ' || r == utf8.RuneError || (afterElement && !separates) {
-			return false
-		}
-		s = s[n:]
-		afterElement = false
-		afterSlash = r == '/'
-		inSentence = r == ' ' || (inSentence && !separates)
+		return false
+	case p.isKey: // it becomes a string
+		l.needsDecoding = l.needsDecoding || (!p.untyped && !isPlainKey(p.Type()))
+		return false
+	}
+	if !p.untyped {
+		l.noteDecoding(p)
+	}
+	switch {
+	case p.plain && !p.isInlined() && (!p.untyped || p.Type() == timeType):
+		return false
+	case p.isSkipped() && !p.untyped && needsMarshaler(p):
+		l.certain = fmt.Errorf("%s "+needsPointer, l.name(), p.Type())
+		return false
+	case p.isMarshaled():
+		l.checkMarshaled(p)
+		return false
+	case p.Kind() == reflect.Struct:
+		l.checkStruct(p)
+	case p.untyped && isLargeInteger(p):
+		l.add(p, "", isRounded)
 	}
 	return true
 }
 
-// isEncodedIn is false for a string that a marshaler has left out, or has encoded in its own way.
-func isEncodedIn(raw []byte, s string) bool { return bytes.Contains(raw, []byte(escaped(s))) }
-
-func escaped(s string) string {
-	quoted, _ := json.Marshal(s) // cannot fail for a string
-	return string(quoted[1 : len(quoted)-1])
+// noteDecoding is for a part whose type the decoder knows.
+func (l *losses) noteDecoding(p part) {
+	isInterface := p.Kind() == reflect.Interface
+	if isInterface {
+		l.outermost = len(l.path)
+	}
+	ownMethods := !p.plain && (p.marshals || p.unmarshals)
+	if ownMethods || (isInterface && p.NumMethod() > 0 && !p.IsNil()) || (p.field != nil && p.field.unsettable) {
+		l.needsDecoding = true
+	}
 }
 
-// losesText reports whether an interface holds an error whose text is not in raw, and does not
-// follow from what is there.
-func losesText(raw []byte, part reflect.Value) bool {
-	if !part.CanInterface() {
-		return false
+// checkStruct checks a struct that JSON encodes field by field.
+func (l *losses) checkStruct(p part) {
+	switch {
+	case p.hasInvisibleData() && p.isSkipped():
+		l.add(p, "", fmt.Sprintf(needsPointer, p.Type()))
+	case p.hasInvisibleData():
+		l.add(p, "", fmt.Sprintf(isInvisible, p.Type()))
+	case p.unmarshalerFrom >= 0 && !p.untyped && !p.isInlined():
+		l.checkBeside(p, p.unmarshalerFrom, "unmarshaler")
 	}
-	failure, ok := part.Interface().(error)
-	if !ok || marshalerOf(reflect.TypeOf(failure)) != noMarshaler || hasMarshalerTo(reflect.TypeOf(failure)) {
-		return false
+}
+
+// checkMarshaled checks what JSON does with the result of a marshaler. It does not look at the parts
+// of p, because they are the marshaler's business.
+func (l *losses) checkMarshaled(p part) {
+	switch {
+	case p.marshalerFrom >= 0:
+		l.checkBeside(p, p.marshalerFrom, "marshaler")
+		l.take(step{name: "." + p.Type().Field(p.marshalerFrom).Name}, part{Value: p.Field(p.marshalerFrom), untyped: p.untyped})
+	case p.untyped && hasLargeInteger(encoded(p.Value)):
+		l.add(p, "", isRounded)
+	case !p.untyped && !p.unmarshals && p.hasInvisibleData() && !bytes.Equal(encoded(p.Value), encoded(reflect.Zero(p.Type()))):
+		l.add(p, "", fmt.Sprintf(isInvisible, p.Type()))
 	}
-	own, err := json.Marshal(failure)
-	if err != nil || string(own) == "null" || !bytes.Contains(raw, own) { // another marshaler has taken care of it
-		return false
-	}
-	text := textOf(failure)
-	if isInValue(own, escaped(text), `":`) || endsAString(raw, text) {
-		return false
-	}
-	if _, ofSystem := failure.(syscall.Errno); ofSystem || string(own) == "{}" { // an Errno means something else on another system
-		return true
-	}
-	defer func() { _ = recover() }() // decoding may panic at an embedded pointer, and then no loss is certain
-	back := reflect.New(reflect.TypeOf(failure))
-	if json.Unmarshal(own, back.Interface()) != nil {
-		fields := reflect.Indirect(back.Elem())
-		if fields.Kind() != reflect.Struct || !copyEncodedFields(fields, reflect.Indirect(part.Elem())) {
-			return false
+}
+
+// checkBeside checks the other fields of a struct that gets a method from an embedded field.
+func (l *losses) checkBeside(p part, embedded int, method string) {
+	for _, f := range p.fields {
+		if v, err := p.FieldByIndexErr(f.Index); err == nil && f.Index[0] != embedded && !isEmpty(v) && !f.omits(v) {
+			l.add(p, f.Name, fmt.Sprintf(isBesideMethod, method, p.Type().Field(embedded).Name))
 		}
 	}
-	return textOf(back.Elem().Interface().(error)) != text
 }
 
-// copyEncodedFields completes a struct that JSON could only partly decode, because a reader may use
-// another type for it. It returns false if the struct embeds an unexported pointer, which cannot be
-// set.
-func copyEncodedFields(to, from reflect.Value) bool {
-	for i := range to.NumField() {
-		switch field := to.Type().Field(i); {
-		case field.Tag.Get("json") == "-":
-		case field.IsExported():
-			to.Field(i).Set(from.Field(i))
-		case field.Anonymous && field.Type.Kind() == reflect.Struct:
-			if !copyEncodedFields(to.Field(i), from.Field(i)) {
-				return false
-			}
-		case field.Anonymous && field.Type.Kind() == reflect.Pointer:
-			return false
+func (p part) hasInvisibleData() bool {
+	return slices.ContainsFunc(p.invisible, func(i int) bool { return !isEmpty(p.Field(i)) })
+}
+
+// maxExact is the end of the integers that a float64 has without a gap.
+const maxExact = 1 << 53
+
+func isLargeInteger(p part) bool {
+	switch {
+	case p.field != nil && p.field.quoted:
+		return false
+	case p.CanInt():
+		return p.Int() > maxExact || p.Int() < -maxExact
+	case p.CanUint():
+		return p.Uint() > maxExact
+	}
+	return p.Type() == reflect.TypeFor[json.Number]() && isLargeNumber(p.String())
+}
+
+// isLargeNumber is also true for a number that no float64 comes close to, which the decoder refuses.
+func isLargeNumber(text string) bool {
+	if strings.ContainsAny(text, ".eE") {
+		_, err := strconv.ParseFloat(text, 64)
+		return err != nil
+	}
+	n, _ := strconv.ParseInt(text, 10, 64) // the nearest int64 if it is out of range
+	return n > maxExact || n < -maxExact
+}
+
+func hasLargeInteger(raw []byte) bool {
+	d := json.NewDecoder(bytes.NewReader(raw))
+	d.UseNumber()
+	for {
+		token, err := d.Token()
+		if n, ok := token.(json.Number); err != nil || (ok && isLargeNumber(string(n))) {
+			return err == nil
 		}
 	}
-	return true
-}
-
-// isInValue reports whether s occurs in raw without endOfName after it, which would make it the
-// name of a field.
-func isInValue(raw []byte, s, endOfName string) bool {
-	return bytes.Count(raw, []byte(s)) > bytes.Count(raw, []byte(s+endOfName))
-}
-
-// endsAString reports whether text is a string in raw, or its last words, as in the message of an
-// error that wraps another. The name of a field does not count.
-func endsAString(raw []byte, text string) bool {
-	end := escaped(text) + `"`
-	return isInValue(raw, `"`+end, ":") || isInValue(raw, " "+end, ":")
-}
-
-// textOf returns "" if Error panics, because it may need a field that a decoded copy lacks.
-func textOf(err error) string {
-	defer func() { _ = recover() }()
-	return err.Error()
 }

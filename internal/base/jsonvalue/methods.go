@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"reflect"
+	"runtime"
 	"sync"
 )
 
@@ -23,76 +24,147 @@ type appender struct{}
 
 func (appender) AppendText(b []byte) ([]byte, error) { return b, nil }
 
-// hasMarshalerTo reports whether JSON calls MarshalJSONTo for type t. That method comes before all
-// others, but it may leave a value to them by returning errors.ErrUnsupported.
-func hasMarshalerTo(t reflect.Type) bool {
-	m, ok := t.MethodByName("MarshalJSONTo") // only a constant name lets the linker drop unused methods
-	return ok && t.Kind() != reflect.Interface && takesStream(m, "Encoder")
+// methods describes the marshalers and unmarshalers of a type. It is empty for a pointer and an
+// interface, whose elements have them.
+type methods struct {
+	marshals   bool // a pointer to the type has a marshaler
+	unmarshals bool
+	// needsAddress is true if JSON may call another marshaler for an addressable value than for any other.
+	needsAddress bool
+	value        marshalers
+	pointer      marshalers
+	// A struct can get a method from a field that it embeds, and that method knows no other field. These
+	// are the indexes of such fields, or -1.
+	marshalerFrom   int
+	unmarshalerFrom int
 }
 
-// streamsItself reports whether v's own MarshalJSONTo encodes it, and does not leave that to JSON.
-// It is false for a pointer, whose element has the answer.
-func streamsItself(v reflect.Value) (streams bool) {
-	if v.Kind() == reflect.Pointer || !v.CanInterface() || !hasMarshalerTo(v.Type()) {
-		return false
+// marshalers has the methods that JSON may call to encode a value.
+type marshalers struct {
+	stream bool   // MarshalJSONTo comes first, but may leave a value to the other
+	other  string // the name of the preferred other method, or ""
+}
+
+func methodsOf(t reflect.Type) methods {
+	m := methods{marshalerFrom: -1, unmarshalerFrom: -1}
+	if t.Kind() == reflect.Pointer || t.Kind() == reflect.Interface {
+		return m
 	}
-	streams = true // if the method panics, JSON has not called it, for example because of omitzero
-	defer func() { _ = recover() }()
-	marshal := v.MethodByName("MarshalJSONTo")
-	encoder := reflect.New(marshal.Type().In(0).Elem())
-	encoder.MethodByName("Reset").Call([]reflect.Value{reflect.ValueOf(io.Discard)})
-	err, _ := marshal.Call([]reflect.Value{encoder})[0].Interface().(error)
-	return !errors.Is(err, errors.ErrUnsupported)
+	p := reflect.PointerTo(t)
+	m.value = marshalersOf(t)
+	m.pointer = marshalersOf(p)
+	m.marshals = m.pointer != marshalers{}
+	m.unmarshals = unmarshalerOf(p).Name != ""
+	m.needsAddress = m.value != m.pointer
+	m.marshalerFrom = promotedFrom(t, marshalerOf)
+	m.unmarshalerFrom = promotedFrom(t, unmarshalerOf)
+	return m
+}
+
+func marshalersOf(t reflect.Type) marshalers {
+	return marshalers{stream: marshalerOf(t).Name == "MarshalJSONTo", other: otherMarshalerOf(t).Name}
+}
+
+// marshalerOf returns the method that JSON tries first to encode type t, or the zero Method. Only
+// constant names in MethodByName let the linker drop unused methods.
+func marshalerOf(t reflect.Type) reflect.Method {
+	if m, ok := t.MethodByName("MarshalJSONTo"); ok && takesStream(m, "Encoder") {
+		return m
+	}
+	return otherMarshalerOf(t)
+}
+
+func otherMarshalerOf(t reflect.Type) (m reflect.Method) {
+	switch {
+	case t.Implements(reflect.TypeFor[json.Marshaler]()):
+		m, _ = t.MethodByName("MarshalJSON")
+	case t.Implements(reflect.TypeFor[encoding.TextAppender]()) && backedByV2():
+		m, _ = t.MethodByName("AppendText")
+	case t.Implements(reflect.TypeFor[encoding.TextMarshaler]()):
+		m, _ = t.MethodByName("MarshalText")
+	}
+	return m
+}
+
+// unmarshalerOf is like marshalerOf, for decoding.
+func unmarshalerOf(t reflect.Type) (m reflect.Method) {
+	switch stream, ok := t.MethodByName("UnmarshalJSONFrom"); {
+	case ok && takesStream(stream, "Decoder"):
+		m = stream
+	case t.Implements(reflect.TypeFor[json.Unmarshaler]()):
+		m, _ = t.MethodByName("UnmarshalJSON")
+	case t.Implements(reflect.TypeFor[encoding.TextUnmarshaler]()):
+		m, _ = t.MethodByName("UnmarshalText")
+	}
+	return m
 }
 
 // takesStream reports whether a concrete type's method has the signature func(*jsontext.NAME) error, and JSON calls it.
 func takesStream(m reflect.Method, name string) bool {
 	f := m.Type
-	if !backedByV2() || f.NumIn() != 2 || f.NumOut() != 1 || f.Out(0) != errorType {
+	if !backedByV2() || f.NumIn() != 2 || f.NumOut() != 1 || f.Out(0) != reflect.TypeFor[error]() {
 		return false
 	}
 	stream := f.In(1) // after the receiver
 	return stream.Kind() == reflect.Pointer && stream.Elem().PkgPath() == "encoding/json/jsontext" && stream.Elem().Name() == name
 }
 
-// marshaler is a method other than MarshalJSONTo. JSON prefers the greater one.
-type marshaler int
-
-const (
-	noMarshaler marshaler = iota
-	marshalText
-	appendText
-	marshalJSONBytes
-)
-
-// marshalerOf returns the method that JSON calls for type t, unless MarshalJSONTo encodes the value.
-func marshalerOf(t reflect.Type) marshaler {
-	switch {
-	case t.Implements(reflect.TypeFor[json.Marshaler]()):
-		return marshalJSONBytes
-	case t.Implements(reflect.TypeFor[encoding.TextAppender]()) && backedByV2():
-		return appendText
-	case t.Implements(reflect.TypeFor[encoding.TextMarshaler]()):
-		return marshalText
+// promotedFrom returns the index of the embedded field from which type t gets a method, or -1.
+func promotedFrom(t reflect.Type, method func(reflect.Type) reflect.Method) int {
+	m := innermost(t, method)
+	if t.Kind() != reflect.Struct || !isGenerated(m) {
+		return -1
 	}
-	return noMarshaler
+	from := -1
+	for f := range t.Fields() {
+		candidate := innermost(pointee(f.Type), method)
+		if f.Anonymous && candidate.Name == m.Name && (from < 0 || !isGenerated(candidate)) { // the shallowest one wins
+			from = f.Index[0]
+		}
+	}
+	return from
 }
 
-// skipsMarshaler reports whether JSON may call another marshaler for an addressable value of type t
-// than for any other.
-func skipsMarshaler(t reflect.Type) bool {
-	p := reflect.PointerTo(t)
-	return marshalerOf(p) > marshalerOf(t) || (hasMarshalerTo(p) && !hasMarshalerTo(t))
+// innermost returns a method of a pointer to t, or the method of t to which that passes its calls.
+func innermost(t reflect.Type, method func(reflect.Type) reflect.Method) reflect.Method {
+	m := method(reflect.PointerTo(t))
+	if onValue := method(t); onValue.Name == m.Name || t.Kind() == reflect.Interface {
+		return onValue
+	}
+	return m
 }
 
-// decodesJSON reports whether a method of type t decodes any kind of JSON value.
-func decodesJSON(t reflect.Type) bool {
-	p := reflect.PointerTo(t)
-	m, ok := p.MethodByName("UnmarshalJSONFrom")
-	return (ok && takesStream(m, "Decoder")) || p.Implements(reflect.TypeFor[json.Unmarshaler]())
+// isGenerated reports whether the compiler has written a method that only passes its calls on. Package
+// reflect has no other way to tell a promoted method from a declared one.
+func isGenerated(m reflect.Method) bool {
+	if !m.Func.IsValid() { // there is none, or it is of an interface
+		return false
+	}
+	fn := runtime.FuncForPC(m.Func.Pointer())
+	if fn == nil {
+		return false
+	}
+	file, _ := fn.FileLine(fn.Entry())
+	return file == "<autogenerated>"
 }
 
-// decodesText reports whether a method of type t decodes strings.
-func decodesText(t reflect.Type) bool {
-	return reflect.PointerTo(t).Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
+// encodesItself reports whether JSON leaves the encoding of v to a method.
+func (m *methods) encodesItself(v reflect.Value) bool {
+	set := m.value
+	if v.CanAddr() && m.marshals {
+		set = m.pointer
+		v = v.Addr()
+	}
+	return set.other != "" || (set.stream && streamsItself(v))
+}
+
+// streamsItself reports whether v's MarshalJSONTo encodes it, and does not leave that to JSON.
+func streamsItself(v reflect.Value) (streams bool) {
+	streams = true // also if the method cannot be called, or panics
+	defer func() { _ = recover() }()
+	marshal := v.MethodByName("MarshalJSONTo")
+	encoder := reflect.New(marshal.Type().In(0).Elem())
+	encoder.MethodByName("Reset").Call([]reflect.Value{reflect.ValueOf(io.Discard)})
+	err, _ := marshal.Call([]reflect.Value{encoder})[0].Interface().(error)
+	return !errors.Is(err, errors.ErrUnsupported)
 }

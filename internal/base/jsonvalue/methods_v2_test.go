@@ -174,8 +174,8 @@ func (e codedError) MarshalJSONTo(enc *jsontext.Encoder) error {
 	return jsonv2.MarshalEncode(enc, e.code)
 }
 
-func TestV2ErrorChoosesItsEncoding(t *testing.T) {
-	raw, err := Codec{}.Marshal([]error{codedError{7}})
+func TestV2MarshalerInAnInterface(t *testing.T) {
+	raw, err := Codec{}.Marshal([]any{codedError{7}})
 	if err != nil || string(raw) != "[7]" {
 		t.Errorf("Marshal = %s, %v, want [7]", raw, err)
 	}
