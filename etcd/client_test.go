@@ -137,15 +137,23 @@ func TestLease(t *testing.T) {
 	if info := must[*clientv3.LeaseTimeToLiveResponse](t)(c.TimeToLive(ctx, lease.ID)); info.TTL != -1 {
 		t.Errorf("got %+v", info)
 	}
-	if got := must[*clientv3.LeaseGrantResponse](t)(c.Grant(ctx, 1e9)); got.TTL != int64(replkv.MaxLeaseTTL/time.Second) {
-		t.Errorf("the longest TTL is %d s", got.TTL)
-	}
 }
 
+// etcd never shortens a TTL, so its clients do not look at the one in the response.
 func TestLongLeases(t *testing.T) {
-	c := connect(t, serve(t, replkvtest.Open(t), etcd.Options{LongLeases: true}))
-	if got := must[*clientv3.LeaseGrantResponse](t)(c.Grant(within(t, time.Minute), 9e9)); got.TTL != 9e9 {
-		t.Errorf("the TTL is %d s", got.TTL)
+	c := connect(t, serve(t, replkvtest.Open(t), etcd.Options{}))
+	ctx := within(t, time.Minute)
+	for _, ttl := range []int64{365 * 24 * 60 * 60, clientv3.MaxLeaseTTL} {
+		lease := must[*clientv3.LeaseGrantResponse](t)(c.Grant(ctx, ttl))
+		renewed := must[*clientv3.LeaseKeepAliveResponse](t)(c.KeepAliveOnce(ctx, lease.ID))
+		info := must[*clientv3.LeaseTimeToLiveResponse](t)(c.TimeToLive(ctx, lease.ID))
+		if lease.TTL != ttl || renewed.TTL != ttl || info.GrantedTTL != ttl || info.TTL < ttl-60 {
+			t.Errorf("a lease of %d s was granted for %d s and renewed for %d s, and has %d of %d s left",
+				ttl, lease.TTL, renewed.TTL, info.TTL, info.GrantedTTL)
+		}
+	}
+	if _, err := c.Grant(ctx, clientv3.MaxLeaseTTL+1); !errors.Is(err, rpctypes.ErrLeaseTTLTooLarge) {
+		t.Errorf("Grant above etcd's limit returned %v, want ErrLeaseTTLTooLarge", err)
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/replkv/replkv"
 )
 
-const maxTTL = 9_000_000_000 // etcd's maximum, in seconds; see Options.LongLeases
+const maxTTL = 9_000_000_000 // etcd's maximum, in seconds
 
 type leaseServer struct {
 	*server
@@ -26,9 +26,6 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 		return nil, rpctypes.ErrGRPCLeaseTTLTooLarge
 	}
 	ttl := max(r.TTL, s.timing.minTTL)
-	if !s.LongLeases {
-		ttl = min(ttl, int64(replkv.MaxLeaseTTL/time.Second))
-	}
 	var opts []replkv.GrantOption
 	if r.ID != 0 {
 		opts = append(opts, replkv.WithLeaseID(replkv.LeaseID(r.ID)))

@@ -85,7 +85,7 @@ func (f *listFlag) Set(text string) (err error) {
 const defaultTokenTTL = 5 * time.Minute
 
 // ownFlags are the flags that etcd does not have. They also apply beside a configuration file.
-var ownFlags = strings.Fields(`auto-upgrade long-leases max-watches max-watches-per-connection require-member-add
+var ownFlags = strings.Fields(`auto-upgrade max-watches max-watches-per-connection require-member-add
 	archive archive-retention archive-max-loss archive-restore archive-unencrypted timeline encrypt-to identity at revision
 	status-page status-keys scrub-interval`)
 
@@ -153,7 +153,6 @@ func (o *options) storeFlags(f *flag.FlagSet) {
 	f.Var(&o.heartbeat, "heartbeat-interval", "in `milliseconds`, or with a unit")
 	f.Var(&o.election, "election-timeout", "in `milliseconds`, or with a unit")
 	f.BoolVar(&o.autoUpgrade, "auto-upgrade", false, "raise replkv's format once all members know a newer one; there is then no way back")
-	f.BoolVar(&o.etcd.LongLeases, "long-leases", false, "grant leases of more than 30 days instead of shortening them")
 	f.Var((*input.SizeFlag)(&o.quota), "quota-backend-bytes", "`size` above which writes are refused, in bytes or such as 8GiB; 0 means 2 GiB, and a negative value no limit")
 	f.StringVar(&o.compactionMode, "auto-compaction-mode", "periodic", "periodic or revision")
 	f.StringVar(&o.compactionRetention, "auto-compaction-retention", "0", "history to keep: hours, a duration, or a number of revisions; 0 means all")
