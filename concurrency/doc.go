@@ -29,9 +29,9 @@
 //
 // Because a lock depends on a lease, its holder can never be certain that it still holds the lock
 // when it acts. The garbage collector or a suspended machine may pause the process for longer than
-// the TTL, and a request that the process has sent may arrive late. Session.Done is closed before
-// the lease can expire, and Lock.Done a margin before that, but a paused process notices this only
-// when it resumes. Therefore, have the protected resource check the lock:
+// the TTL, and a request that the process has sent may arrive late. Session.Done and Lock.Done are
+// closed a margin before the lease can expire, but a paused process notices this only when it
+// resumes. Therefore, have the protected resource check the lock:
 //
 //   - If the resource is in the same store, write to it in a Txn that has IsOwner among its
 //     comparisons. The write then takes effect only if the lock is held at that revision.

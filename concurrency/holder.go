@@ -39,7 +39,7 @@ func (h *holder) current() *place {
 	return h.held
 }
 
-// release gives up the place and waits until it is gone from the store.
+// release gives up the place and waits until it is gone from the store, or the session ends.
 func (h *holder) release(ctx context.Context, op string) error {
 	h.mu.Lock()
 	p := h.held
@@ -48,9 +48,15 @@ func (h *holder) release(ctx context.Context, op string) error {
 	if p == nil {
 		return failed(op, kv.OutcomeNotDone, ErrNotHeld)
 	}
+	lost := h.s.Err()
 	p.leave()
+	if lost != nil {
+		return failed(op, kv.OutcomeNotDone, lost)
+	}
 	select {
 	case <-p.left:
+	case <-h.s.Done():
+		return failed(op, kv.OutcomeNotDone, h.s.Err())
 	case <-ctx.Done():
 		return failed(op, kv.OutcomeUnknown, kv.Ended(ctx))
 	}

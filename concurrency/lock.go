@@ -25,7 +25,7 @@ type LockConfig struct {
 
 func (c LockConfig) withDefaults() (LockConfig, error) {
 	c.TTL = cmp.Or(c.TTL, DefaultTTL)
-	c.Margin = cmp.Or(c.Margin, c.TTL/5)
+	c.Margin = cmp.Or(c.Margin, defaultMargin(c.TTL))
 	switch {
 	case c.TTL < kv.MinLeaseTTL:
 		return c, fmt.Errorf("%w: the TTL %v is below %v", kv.ErrInvalidArgument, c.TTL, kv.MinLeaseTTL)

@@ -55,7 +55,10 @@ func (m *Mutex) TryLock(ctx context.Context) (Token, error) {
 // Do runs fn while the session holds the lock. The context passed to fn ends when the lock may have
 // been lost. Do returns fn's error unchanged. If fn succeeds or does not run, Do returns the error
 // from Lock or Unlock, such as ErrSessionEnded if the lock was lost while fn was running.
+//
+// Do keeps the lease alive until fn has returned, even if the session ends, unless you close it.
 func (m *Mutex) Do(ctx context.Context, fn func(context.Context, Token) error) (err error) {
+	defer m.h.s.use()()
 	token, err := m.Lock(ctx)
 	if err != nil {
 		return err

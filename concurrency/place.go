@@ -198,19 +198,20 @@ func (p *place) propose(ctx context.Context, value []byte) error {
 	}
 }
 
-// leave gives up the place in the background. It stops when the session ends, because that also
-// deletes the key. Call it only once.
+// leave gives up the place in the background. It stops when the lease is no longer renewed,
+// because the key then ends with the lease. Call it only once.
 func (p *place) leave() {
 	s := p.s
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p.leaving = true
-	if s.ctx.Err() != nil {
+	s.stopIfUnusedLocked()
+	if s.renewing.Err() != nil {
 		p.goneLocked(s.Err())
 		return
 	}
 	s.background.Go(func() {
-		err := p.remove(s.ctx)
+		err := p.remove(s.renewing)
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		p.goneLocked(err)
@@ -223,7 +224,7 @@ func (p *place) goneLocked(err error) {
 	close(p.left)
 }
 
-// remove keeps trying to delete the key until it is gone or the session ends.
+// remove keeps trying to delete the key until it is gone or ctx is done.
 func (p *place) remove(ctx context.Context) error {
 	again := false
 	for {

@@ -34,7 +34,7 @@ func TestLateRenewalCountsFromItsRequest(t *testing.T) {
 		db := replkvtest.Open(t)
 		began := time.Now()
 		<-newSession(t, lateRenewals{db, began.Add(61 * time.Second)}, 0).Done()
-		if lasted := time.Since(began); lasted != time.Minute+concurrency.DefaultTTL {
+		if lasted := time.Since(began); lasted != time.Minute+concurrency.DefaultTTL*4/5 {
 			t.Errorf("the session has lasted %v", lasted)
 		}
 	})

@@ -38,9 +38,15 @@ type Session struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 
+	// renewing ends when the lease is no longer kept alive: when the session has ended and no function
+	// uses it, or when the session or the store is closed. Invariant: it does not end before ctx.
+	renewing     context.Context
+	stopRenewing context.CancelFunc
+
 	background sync.WaitGroup // goroutines that keep the lease alive or leave queues
 
-	mu sync.Mutex // protects the field below, and prevents new background goroutines during Close
+	mu    sync.Mutex // protects the fields below, and prevents new background goroutines during Close
+	users int        // see use
 	// places contains the session's place in each queue. Invariant: the session has at most one place
 	// per name, so that it never waits for itself.
 	places map[string]*place
@@ -54,10 +60,18 @@ var (
 // NewSession grants a lease with the given TTL and keeps it alive. If ttl is 0, it uses DefaultTTL.
 // See Lessor.Grant for the allowed range. The session ends when ctx is done, when it is closed, or
 // when its lease is lost. If it ends because of ctx, the lease remains until its TTL has passed,
-// whereas Close revokes it immediately.
+// whereas Close revokes it immediately. Run and Mutex.Do keep the lease alive until their function
+// has returned.
+//
+// If the lease cannot be renewed, the session ends a fifth of the TTL before the lease can expire,
+// which leaves that time to stop the work. The session survives outages shorter than 8/15 of the TTL,
+// which is 8 s with the default.
 func NewSession(ctx context.Context, store Store, ttl time.Duration) (*Session, error) {
-	return grant(ctx, ctx, store, cmp.Or(ttl, DefaultTTL), 0)
+	ttl = cmp.Or(ttl, DefaultTTL)
+	return grant(ctx, ctx, store, ttl, defaultMargin(ttl))
 }
+
+func defaultMargin(ttl time.Duration) time.Duration { return ttl / 5 }
 
 // grant returns a session that ends with life. ctx limits only the call.
 func grant(ctx, life context.Context, store Store, ttl, margin time.Duration) (*Session, error) {
@@ -79,23 +93,50 @@ func ResumeSession(ctx context.Context, store Store, lease kv.LeaseID) (*Session
 	if err != nil {
 		return nil, err
 	}
-	return start(ctx, &Session{store: store, lease: lease, ttl: ttl, resumed: true}, renewed), nil
+	return start(ctx, &Session{store: store, lease: lease, ttl: ttl, margin: defaultMargin(ttl), resumed: true}, renewed), nil
 }
 
 func start(ctx context.Context, s *Session, renewed time.Time) *Session {
 	s.places = map[string]*place{}
 	s.ctx, s.cancel = context.WithCancelCause(ctx)
+	s.renewing, s.stopRenewing = context.WithCancel(context.WithoutCancel(ctx))
+	context.AfterFunc(s.ctx, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.stopIfUnusedLocked()
+	})
 	s.background.Go(func() { s.keepAlive(renewed) })
 	if closer, ok := s.store.(capability.Stoppable); ok {
 		s.background.Go(func() {
 			select {
 			case <-closer.Done(): // from now on, nothing can be renewed or released
-				s.end(kv.ErrClosed)
-			case <-s.ctx.Done():
+				s.abandon(kv.ErrClosed)
+			case <-s.renewing.Done():
 			}
 		})
 	}
 	return s
+}
+
+// use keeps the lease alive until done is called, even if the session ends before that. No other
+// session can then take over while a function is still stopping its work.
+func (s *Session) use() (done func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.users++
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.users--
+		s.stopIfUnusedLocked()
+	}
+}
+
+// stopIfUnusedLocked stops renewing the lease if the session has ended and no function uses it.
+func (s *Session) stopIfUnusedLocked() {
+	if s.users == 0 && s.ctx.Err() != nil {
+		s.stopRenewing()
+	}
 }
 
 // Lease returns the session's lease. Keys set with WithLease(s.Lease()) are deleted when the
@@ -127,6 +168,12 @@ func (s *Session) Err() error {
 
 func (s *Session) end(cause error) { s.cancel(fmt.Errorf("%w: %w", ErrSessionEnded, cause)) }
 
+// abandon ends the session, and stops renewing the lease even if a function still uses it.
+func (s *Session) abandon(cause error) {
+	s.end(cause)
+	s.stopRenewing()
+}
+
 // Close ends the session and revokes its lease. The store deletes all keys attached to the lease,
 // so that other sessions can acquire its locks. If revoking fails, the lease expires after its TTL,
 // and you can call Close again.
@@ -142,12 +189,12 @@ func (s *Session) Close(ctx context.Context) error {
 // stop ends the session, and waits for its goroutines.
 func (s *Session) stop() {
 	s.mu.Lock()
-	s.end(errClosed) // no background goroutine starts after this
+	s.abandon(errClosed) // no background goroutine starts after this
 	s.mu.Unlock()
-	s.background.Wait() // its goroutines stop when s.ctx is done
+	s.background.Wait() // its goroutines stop when s.renewing is done
 }
 
-// keepAlive renews the lease until the session ends. If renewals fail, it ends the session s.margin
+// keepAlive renews the lease until s.renewing is done. If renewals fail, it ends the session s.margin
 // before the lease can expire. An attempt that is late goes on beside the next one, because either may succeed.
 func (s *Session) keepAlive(renewed time.Time) {
 	overdue := time.AfterFunc(time.Until(renewed.Add(s.ttl-s.margin)), func() { s.end(errNotRenewed) })
@@ -158,7 +205,7 @@ func (s *Session) keepAlive(renewed time.Time) {
 	results := make(chan renewal)
 	for {
 		select {
-		case <-s.ctx.Done():
+		case <-s.renewing.Done():
 			return
 		case <-next.C:
 			s.background.Go(func() { s.renew(2*interval, results) })
@@ -166,7 +213,7 @@ func (s *Session) keepAlive(renewed time.Time) {
 		case r := <-results:
 			switch {
 			case errors.Is(r.err, kv.ErrLeaseNotFound):
-				s.end(r.err)
+				s.abandon(r.err)
 			case r.asked.Before(renewed): // a later attempt has succeeded
 			case r.err == nil:
 				renewed = r.asked
@@ -174,7 +221,7 @@ func (s *Session) keepAlive(renewed time.Time) {
 				if due := time.Until(renewed.Add((r.ttl - s.margin) / 3)); due > 0 || r.ttl != s.ttl { // otherwise that attempt has begun
 					next.Reset(due)
 				}
-			default: // the lease may still exist, so try again until the overdue timer ends the session
+			default: // the lease may still exist, so try again
 				next.Reset(retryPause)
 			}
 		}
@@ -190,13 +237,13 @@ type renewal struct {
 
 // renew makes one attempt.
 func (s *Session) renew(timeout time.Duration, results chan<- renewal) {
-	ctx, cancel := context.WithTimeout(s.ctx, timeout)
+	ctx, cancel := context.WithTimeout(s.renewing, timeout)
 	defer cancel()
 	r := renewal{asked: time.Now()}
 	r.ttl, r.err = s.store.KeepAliveOnce(ctx, s.lease)
 	select {
 	case results <- r:
-	case <-s.ctx.Done():
+	case <-s.renewing.Done():
 	}
 }
 

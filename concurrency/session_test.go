@@ -121,23 +121,24 @@ func (s *slow) KeepAliveOnce(ctx context.Context, id kv.LeaseID) (time.Duration,
 	return ttl, err
 }
 
-// TestSessionLostAfterTTL checks that Done is closed one TTL after the last successful keep-alive
-// was sent, however long its response took.
-func TestSessionLostAfterTTL(t *testing.T) {
+// TestSessionLostBeforeTTL checks that Done is closed four fifths of the TTL after the last successful
+// keep-alive was sent, however long its response took.
+func TestSessionLostBeforeTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const ttl = 9 * time.Second
+		const ttl = 15 * time.Second
+		const life = 12 * time.Second
 		s := &slow{Store: replkvtest.Open(t), takes: ttl / 6}
 		began := time.Now()
 		session := newSession(t, s, ttl)
-		time.Sleep(ttl/3 + ttl/6 + time.Second) // the first keep-alive was sent after a third of the TTL
+		time.Sleep(life/3 + ttl/6 + time.Second) // the first keep-alive was sent after a third of that life
 		s.fails.Store(true)
 		<-session.Done()
-		if lived := time.Since(began); lived != ttl/3+ttl {
-			t.Errorf("the session ended after %v, want %v", lived, ttl/3+ttl)
+		if lived := time.Since(began); lived != life/3+life {
+			t.Errorf("the session ended after %v, want %v", lived, life/3+life)
 		}
 		began = time.Now()
 		<-newSession(t, s, ttl).Done()
-		if lived := time.Since(began); lived != ttl {
+		if lived := time.Since(began); lived != life {
 			t.Errorf("a session that was never kept alive ended after %v", lived)
 		}
 	})

@@ -33,10 +33,10 @@ import (
 //
 // # Outages
 //
-// Work keeps trying while the cluster is unavailable. A job's context ends when the worker's lease
-// may have ended, so that another worker may get the job. Work keeps the results of jobs, and
-// stores each one unless another worker has taken the job away. After an outage, Work waits for
-// LeaseTTL before it takes over the jobs of other workers, so that they have time to reconnect.
+// Work keeps trying while the cluster is unavailable. If the worker cannot renew its lease, a job's
+// context ends a fifth of LeaseTTL before another worker may get the job. Work keeps the results of
+// jobs, and stores each one unless another worker has taken the job away. After an outage, Work waits
+// for LeaseTTL before it takes over the jobs of other workers, so that they have time to reconnect.
 //
 // # Attempts that do not count
 //
