@@ -59,6 +59,12 @@ func (d daily) begin(reading time.Time) (t time.Time, exists bool) {
 	return t, d.reading(t).Day() == reading.Day()
 }
 
+// sameDay reports whether the local clocks show the same date at a and b.
+func (d daily) sameDay(a, b time.Time) bool {
+	const day = 24 * time.Hour
+	return d.reading(a).Truncate(day).Equal(d.reading(b).Truncate(day))
+}
+
 // reading returns what the local clocks show at t, as a time in UTC.
 func (d daily) reading(t time.Time) time.Time { return t.UTC().Add(d.offset(t)) }
 

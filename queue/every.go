@@ -40,9 +40,11 @@ type repetition struct {
 // latest gets a job. A new name gets its first job when the next period begins, or at once with an
 // Interval.
 //
-// Repeat cannot tell that a name's schedule has changed, and goes on from the last period of the
-// old one. If a nightly job has run at 01:00, and you move it to 02:00 at 04:00, it runs again at
-// once. To avoid that, give the new schedule a new name.
+// You can change the schedule of a name. The latest job of the old schedule then counts for the next
+// period of the new one, if that begins less than half a period later. The shorter of the two
+// schedules' periods applies. With Daily, the job of a daily schedule also counts for its whole local
+// day. So if a nightly job has run at 01:00, and you move it to 02:00, it next runs in the following
+// night. This also holds while processes with the old schedule still run.
 //
 // If a clock was only a little ahead, its jobs count, and the schedule waits until their periods
 // have passed. That takes at most an hour and two periods.
@@ -55,8 +57,8 @@ type repetition struct {
 // one repeats the periods that begin more than 90 seconds later, or a period and a half if that is
 // shorter. A period that has had a job too early gets no other if the correction falls into it, or
 // if Repeat did not run during the period before it, because both look like a start with an old time.
-// All this needs one more key, of up to 1 KiB. If the store's limits are too low for that, clocks
-// that disagree can repeat or miss periods.
+// All this needs one more key, of about 1 KiB. If the store's limits are too low for that, clocks
+// that disagree can repeat or miss periods, and a changed schedule can repeat a job.
 //
 // Repeat returns kv.ErrInvalidArgument when the schedule has no further period.
 func (q Queue[T]) Repeat(ctx context.Context, name string, s Schedule, value T, opts ...RepeatOption) error {
@@ -133,9 +135,16 @@ func (q Queue[T]) advance(tx *kv.Tx, r repetition, now time.Time, value T) (next
 		return next, err
 	}
 	recorded, _ := time.Parse(stampLayout, string(items[everyKeys+r.name].Value))
-	after, due, next := streaksOf(items[streaksKey(r.name)].Value, recorded).advance(r.schedule, now)
+	before := streaksOf(items[streaksKey(r.name)].Value, recorded)
+	after, due, next := before.advance(r.schedule, now)
+	after.setJobEnd(before.jobEnd())
 	if !due.IsZero() {
-		if err := q.addPeriodic(tx, r, due, value); err != nil {
+		needed, err := r.needsJob(own, due, next, before.jobEnd())
+		if needed {
+			after.setJobEnd(next)
+			err = q.addPeriodic(tx, r.name, due, value)
+		}
+		if err != nil {
 			return next, err
 		}
 	}
@@ -152,33 +161,46 @@ func (q Queue[T]) advance(tx *kv.Tx, r repetition, now time.Time, value T) (next
 	return next, own.Set(everyKeys+r.name, []byte(stamp(after.recorded())))
 }
 
-func (q Queue[T]) addPeriodic(tx *kv.Tx, r repetition, begin time.Time, value T) error {
-	own := tx.For(q.Store).Sub(q.Prefix)
-	if r.skip {
-		if busy, err := unfinished(own, r.name); busy || err != nil {
-			return err
-		}
+// needsJob reports whether the period from begin to next gets a job, given the latest job with this
+// name. jobEnd is when the period of that job ends.
+func (r repetition) needsJob(own *kv.Tx, begin, next, jobEnd time.Time) (bool, error) {
+	if r.bare && !r.skip { // the limits may leave no room for another read
+		return true, nil
 	}
+	latest, err := own.Get(latestKeys + r.name)
+	if errors.Is(err, kv.ErrNotFound) {
+		return true, nil
+	} else if err != nil {
+		return false, err
+	}
+	id := string(latest.Value)
+	if (jobPeriod{begin: periodOf(id), end: jobEnd}).covers(r.schedule, begin, next) {
+		return false, nil
+	}
+	if !r.skip {
+		return true, nil
+	}
+	return finished(own, id)
+}
+
+func (q Queue[T]) addPeriodic(tx *kv.Tx, name string, begin time.Time, value T) error {
 	id, err := q.add(tx, periodicID(begin), value)
 	if err != nil {
 		return err
 	}
-	return own.Set(latestKeys+r.name, []byte(id))
+	return tx.For(q.Store).Sub(q.Prefix).Set(latestKeys+name, []byte(id))
 }
 
-// unfinished reports whether the latest periodic job with this name waits or runs.
-func unfinished(own *kv.Tx, name string) (bool, error) {
-	latest, err := own.Get(latestKeys + name)
-	if err == nil {
-		_, err = own.Get(valueKeys + string(latest.Value))
-	}
+// finished reports whether a job neither waits nor runs.
+func finished(own *kv.Tx, id string) (bool, error) {
+	_, err := own.Get(valueKeys + id)
 	if errors.Is(err, kv.ErrNotFound) {
-		return false, nil
+		return true, nil
 	} else if err != nil {
 		return false, err
 	}
-	if _, err = own.Get(deadKeys + string(latest.Value)); errors.Is(err, kv.ErrNotFound) {
-		return true, nil
+	if _, err = own.Get(deadKeys + id); errors.Is(err, kv.ErrNotFound) {
+		return false, nil
 	}
-	return false, err
+	return err == nil, err
 }

@@ -125,7 +125,7 @@ func ExampleDaily() {
 		berlin, err := time.LoadLocation("Europe/Berlin")
 		check(err)
 		nightly := queue.Daily(2, 30, berlin)
-		err = reports.Repeat(ctx, "nightly-0230", nightly, "sales") // in every process, until ctx is done
+		err = reports.Repeat(ctx, "nightly", nightly, "sales") // in every process, until ctx is done
 
 		fmt.Println(err)
 		saturday := nightly.Next(time.Date(2026, time.March, 28, 0, 0, 0, 0, time.UTC))
@@ -147,7 +147,7 @@ func Example_nightly() {
 		berlin, err := time.LoadLocation("Europe/Berlin")
 		check(err)
 		ended := make(chan error, 2) // both calls run until ctx is done
-		go func() { ended <- reports.Repeat(ctx, "nightly-0230", queue.Daily(2, 30, berlin), "sales") }()
+		go func() { ended <- reports.Repeat(ctx, "nightly", queue.Daily(2, 30, berlin), "sales") }()
 		go func() {
 			ended <- reports.Work(ctx, 1, func(ctx context.Context, job *queue.Job[string]) error {
 				return writeReport(ctx, job.Value)

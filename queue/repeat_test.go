@@ -60,43 +60,6 @@ func TestDaylightSaving(t *testing.T) {
 	})
 }
 
-// A job has run at 01:00, and a release at 04:00 moves it to 02:00.
-func TestChangedSchedule(t *testing.T) {
-	for name, want := range map[string][]string{
-		"nightly":      {"Jan 1 01:00", "Jan 1 04:00", "Jan 2 02:00"},
-		"nightly-0200": {"Jan 1 01:00", "Jan 2 02:00"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c, midnight := replkvtest.NewCluster(t, 1), time.Now().Truncate(24*time.Hour)
-				var got []string
-				run := func(from time.Duration, name string, hour int) {
-					c.Stop(0)
-					time.Sleep(time.Until(midnight.Add(from)))
-					c.Restart(0)
-					q := jobs{Store: c.DB(0), Prefix: "q/"}
-					stop := work(t, q, 1, func(context.Context, *job) error {
-						got = append(got, time.Now().UTC().Format("Jan 2 15:04"))
-						return nil
-					})
-					defer stop()
-					ctx, cancel := context.WithTimeout(t.Context(), 40*time.Second)
-					defer cancel()
-					if err := q.Repeat(ctx, name, daily{hour, time.UTC}, "report"); !errors.Is(err, context.DeadlineExceeded) {
-						t.Errorf("Repeat: %v", err)
-					}
-				}
-				run(time.Hour-20*time.Second, "nightly", 1)
-				run(4*time.Hour, name, 2)
-				run(26*time.Hour-20*time.Second, name, 2)
-				if !slices.Equal(got, want) {
-					t.Errorf("got %q, want %q", got, want)
-				}
-			})
-		})
-	}
-}
-
 func TestSkipUnfinished(t *testing.T) {
 	onBoth(t, func(t *testing.T, q jobs) {
 		time.Sleep(time.Until(queue.Interval(time.Minute).Next(time.Now())))

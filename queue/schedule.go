@@ -3,8 +3,7 @@ package queue
 import "time"
 
 // Schedule says when the periods of Repeat begin. Interval, Daily and the schedules of most cron
-// libraries implement it. Give a changed schedule a new name, or it may add a job at once: see
-// [Queue.Repeat].
+// libraries implement it.
 type Schedule interface {
 	// Next returns the first beginning after t, or the zero time if there is none. t is in UTC, so
 	// a schedule for a local time must know its location. Next is called by the goroutine of

@@ -16,6 +16,8 @@ type streak struct {
 	Last  time.Time `json:"last"`
 	// Outpaced is when its clock has begun it, or has last found a clock that is ahead at work.
 	Outpaced time.Time `json:"outpaced"`
+	// JobEnd is when the period of the name's latest job ends. Only the final streak has it, and it may be missing.
+	JobEnd time.Time `json:"jobEnd,omitzero"`
 }
 
 // streaks are those of one periodic job, in the order in which they were last used. Invariant: the
@@ -43,6 +45,21 @@ func (all streaks) recorded() time.Time {
 		return time.Time{}
 	}
 	return all[len(all)-1].Last
+}
+
+func (all streaks) jobEnd() time.Time {
+	if len(all) == 0 {
+		return time.Time{}
+	}
+	return all[len(all)-1].JobEnd
+}
+
+// setJobEnd needs at least one streak.
+func (all streaks) setJobEnd(end time.Time) {
+	for i := range all {
+		all[i].JobEnd = time.Time{}
+	}
+	all[len(all)-1].JobEnd = end
 }
 
 // advance returns the streaks after a process has looked at the schedule. due is the period that
