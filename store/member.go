@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 
@@ -97,6 +98,9 @@ func (s *Store) Member(id string) (Member, bool) {
 	m, ok := (*s.members.Load())[id]
 	return m, ok
 }
+
+// AllMembers yields the ID and the row of each member, in no particular order.
+func (s *Store) AllMembers() iter.Seq2[string, Member] { return maps.All(*s.members.Load()) }
 
 // Claim is what a directory has recorded about its own identity.
 type Claim struct {
