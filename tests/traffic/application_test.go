@@ -130,7 +130,7 @@ func (s *scene) write(store kv.KV, key string, w write) func() error {
 		if errors.Is(err, kv.ErrUnknownIndex) && s.story.refuses {
 			return nil
 		}
-		if errors.Is(err, kv.ErrLeaseNotFound) && w.expires && s.story.resets {
+		if s.lacksList(err) || (errors.Is(err, kv.ErrLeaseNotFound) && w.expires && s.story.resets) {
 			return nil
 		}
 		s.mu.Lock()

@@ -43,6 +43,8 @@ type index = kv.Index[order]
 var (
 	byID    = index{Name: "id", Unique: true, Values: func(o order) []string { return []string{o.ID} }}
 	byWrite = index{Name: "write", Values: func(o order) []string { return []string{fmt.Sprint(o.Write, "/", o.Changes)} }}
+
+	dormantByID = index{Name: byID.Name, Unique: true, Dormant: true, Values: byID.Values}
 )
 
 // A scene is an application's data in a cluster, and a model of its table.

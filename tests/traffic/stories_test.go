@@ -15,7 +15,7 @@ var stories = []story{
 	{name: "range", operations: []operation{clearRange}},
 	{name: "first index", indexed: true, declared: [2][]index{nil, {byWrite}},
 		operations: []operation{build(byWrite), find, dropIndex}},
-	{name: "unique index", indexed: true, declared: [2][]index{nil, {byID}}, refuses: true, operations: []operation{build(byID)}},
+	{name: "unique index", indexed: true, declared: [2][]index{nil, {dormantByID}}, refuses: true, operations: []operation{build(byID)}},
 	{name: "repair", indexed: true, before: both, declared: [2][]index{both, {byID}},
 		operations: []operation{rebuild, verifyTable}},
 	{name: "indexed migration", indexed: true, before: both, declared: [2][]index{both, {byID}}, operations: []operation{migrateIndexed}},

@@ -23,6 +23,12 @@ func (s *scene) update(fn func(kv.IndexedTx[order]) error) func() error {
 	}
 }
 
+// lacksList reports whether a unique index has refused a new value because a reset has deleted the list
+// of indexes before the records.
+func (s *scene) lacksList(err error) bool {
+	return s.story.resets && errors.Is(err, kv.ErrIndexNotReady)
+}
+
 // visitors change a few old records all the time. They never create a record.
 func visitors(s *scene) stream {
 	return stream{200, func() func() error {
@@ -66,7 +72,7 @@ func rotators(s *scene) stream {
 		})
 		return func() error {
 			err := exchange()
-			if errors.Is(err, kv.ErrNotFound) { // revoked, or exchanged by another call
+			if errors.Is(err, kv.ErrNotFound) || s.lacksList(err) { // revoked, or exchanged by another call
 				return nil
 			}
 			s.mu.Lock()
@@ -84,7 +90,7 @@ func twins(s *scene) stream {
 		twin := order{ID: fmt.Sprint("twin", s.random.IntN(2))}
 		add := s.update(func(orders kv.IndexedTx[order]) error { return orders.Set(key, twin) })
 		return func() error {
-			if err := add(); !errors.As(err, new(*kv.UniqueError)) {
+			if err := add(); !errors.As(err, new(*kv.UniqueError)) && !s.lacksList(err) {
 				return err
 			}
 			return nil
