@@ -92,7 +92,7 @@
 // calls return [ErrInvalidArgument] if a [Sub] above the wrapper would be lost, or if the store that
 // the wrapper embeds has other keys than the transaction. A wrapper that has its store in a named
 // field is taken to be the transaction's own store, and so is a nil Store. So a wrapper that changes
-// keys should use a named field.
+// keys should use a named field. That also keeps it from inheriting the Unwrap of another wrapper.
 //
 // # Other names
 //

@@ -3,6 +3,7 @@ package kv
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -73,7 +74,8 @@ func fenced(remove Txn, first string) Txn {
 	return remove
 }
 
-// cleanUp commits remove even if ctx is done, but then does not wait for it.
+// cleanUp commits remove even if ctx is done. It waits for that after a cancellation, because the program
+// may close the store next, but not beyond the deadline of ctx.
 func cleanUp(ctx context.Context, s KV, remove Txn) {
 	done := make(chan struct{})
 	go func() {
@@ -83,15 +85,19 @@ func cleanUp(ctx context.Context, s KV, remove Txn) {
 		defer cancel()
 		for range cleanupAttempts {
 			_, err := commitTxn(ctx, s, remove)
-			if err == nil || ctx.Err() != nil || (OutcomeOf(err) == OutcomeNotDone && !retry.Passes(err)) {
+			if errors.Is(err, ErrQuota) { // only the fence needs space
+				remove = Txn{Then: remove.Then}
+			} else if err == nil || ctx.Err() != nil || (OutcomeOf(err) == OutcomeNotDone && !retry.Passes(err)) {
 				return
 			}
 		}
 	}()
-	waiting, cancel := context.WithTimeout(ctx, cleanupWait)
-	defer cancel()
+	limit := cleanupWait
+	if deadline, ok := ctx.Deadline(); ok {
+		limit = min(limit, time.Until(deadline))
+	}
 	select {
 	case <-done:
-	case <-waiting.Done():
+	case <-time.After(limit):
 	}
 }

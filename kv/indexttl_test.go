@@ -17,11 +17,16 @@ type abandoning struct {
 	kv.KV
 	first  func(kv.Txn) (kv.TxnResult, error)
 	cancel context.CancelFunc
+	full   bool // it refuses a fence
 }
 
 func (s *abandoning) Txn(ctx context.Context, txn kv.Txn) (kv.TxnResult, error) {
 	first := s.first
 	if first == nil {
+		time.Sleep(10 * time.Millisecond) // a program may close the store as soon as Set returns
+		if s.full && len(txn.Else) > 0 {
+			return kv.TxnResult{}, &kv.Error{Outcome: kv.OutcomeNotDone, Err: kv.ErrQuota}
+		}
 		return s.KV.Txn(ctx, txn)
 	}
 	s.first = nil
@@ -31,7 +36,7 @@ func (s *abandoning) Txn(ctx context.Context, txn kv.Txn) (kv.TxnResult, error) 
 
 func TestCanceledSetWithTTLLeavesNothing(t *testing.T) {
 	unknown := &kv.Error{Outcome: kv.OutcomeUnknown, Err: context.Canceled}
-	for _, creation := range []string{"answered", "unanswered", "late"} {
+	for _, creation := range []string{"answered", "unanswered", "unanswered at the quota", "late"} {
 		t.Run(creation, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				db := replkvtest.Open(t)
@@ -45,15 +50,15 @@ func TestCanceledSetWithTTLLeavesNothing(t *testing.T) {
 						return kv.TxnResult{}, unknown
 					}
 					res, err := db.Txn(ctx, txn)
-					if must(t, err); creation == "unanswered" {
+					if must(t, err); creation != "answered" {
 						return kv.TxnResult{}, unknown
 					}
 					return res, nil
 				}}
+				s.full = creation == "unanswered at the quota"
 				if _, err := users(s, byAge).Set(ctx, "ann", user{}, kv.TTL(24*time.Hour)); !errors.Is(err, context.Canceled) {
 					t.Fatalf("Set = %v, want context.Canceled", err)
 				}
-				time.Sleep(time.Second)
 				if late != nil {
 					_, err := db.Txn(t.Context(), *late)
 					must(t, err)

@@ -42,12 +42,17 @@ func embeddedStore(wrapper KV) KV {
 	if v.Kind() != reflect.Struct {
 		return nil
 	}
+	if !v.CanAddr() {
+		copied := reflect.New(v.Type()).Elem()
+		copied.Set(v)
+		v = copied
+	}
 	for _, f := range reflect.VisibleFields(v.Type()) {
-		if !f.Anonymous || !f.IsExported() || !f.Type.Implements(reflect.TypeFor[KV]()) {
+		if !f.Anonymous || !f.Type.Implements(reflect.TypeFor[KV]()) {
 			continue
 		}
 		if field, err := v.FieldByIndexErr(f.Index); err == nil && !field.IsZero() {
-			return field.Interface().(KV)
+			return reflect.NewAt(f.Type, field.Addr().UnsafePointer()).Elem().Interface().(KV) // the field may be unexported
 		}
 	}
 	return nil

@@ -24,11 +24,21 @@ type embedding struct {
 	_ func()
 }
 
-// concealing embeds its store in a way that package kv cannot see.
+// lowerCase embeds its store as an unexported field.
 type (
-	concealed  kv.Store
-	concealing struct{ concealed }
+	unexported kv.Store
+	lowerCase  struct{ unexported }
 )
+
+// concealing has its store in a named field, which package kv does not read. Only Update works.
+type concealing struct {
+	kv.KV
+	store kv.KV
+}
+
+func (w concealing) Update(ctx context.Context, fn func(*kv.Tx) error) (kv.Revision, error) {
+	return w.store.Update(ctx, fn)
+}
 
 // placedStore is a store, and the prefix that its keys have in the DB.
 type placedStore struct {
@@ -49,6 +59,7 @@ func layered(s placedStore, depth int) []placedStore {
 		{kv.SubStore(s.Store, "11/"), s.name + ".Sub(11/)", s.prefix + "11/", s.unwraps},
 		{unwrapping{s.Store}, s.name + ".unwrapping", s.prefix, s.unwraps},
 		{embedding{Store: s.Store}, s.name + ".embedding", s.prefix, false},
+		{lowerCase{s.Store}, s.name + ".lowerCase", s.prefix, false},
 	} {
 		all = append(all, layered(next, depth-1)...)
 	}
@@ -89,7 +100,7 @@ func TestWrappersMoveNoKey(t *testing.T) {
 
 func TestSubOfAConcealingWrapper(t *testing.T) {
 	onBoth(t, func(t *testing.T, s kv.KV) {
-		var w kv.KV = concealing{kv.SubStore(s.(kv.Store), "app/")}
+		var w kv.KV = concealing{store: kv.Sub(s, "app/")}
 		one := kv.Sub(w, "tenants/1")
 		for name, c := range map[string]struct {
 			begins kv.KV

@@ -19,6 +19,7 @@ type facts struct {
 	// invisible has the indexes of the fields that hold data, and that JSON cannot see. It leaves out
 	// unexported fields beside exported ones, which programs use for state that must not be stored.
 	invisible []int
+	locks     bool // it has a mutex, which its marshaler may need to read the fields
 }
 
 var known sync.Map // from reflect.Type to *facts
@@ -46,6 +47,7 @@ func factsWithin(t reflect.Type, outer []reflect.Type) *facts {
 		f.plain = isPlainKey(t.Key()) && isPlain(t.Elem())
 	case reflect.Struct:
 		f.fields = fieldsOf(t)
+		f.locks = slices.ContainsFunc(reflect.VisibleFields(t), func(x reflect.StructField) bool { return pointee(x.Type).PkgPath() == "sync" })
 		f.invisible = invisibleFields(t, slices.ContainsFunc(f.fields, func(x field) bool { return x.key != "" }))
 		f.plain = len(f.invisible) == 0 && !slices.ContainsFunc(f.fields, func(x field) bool {
 			return x.key == "" || x.hidden || x.unsettable || !isPlain(x.Type)

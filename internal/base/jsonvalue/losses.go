@@ -61,13 +61,13 @@ func (l *losses) missingFrom(back reflect.Value) error {
 
 // add notes a likely loss of the field of p with this name, or of p itself if the name is empty.
 func (l *losses) add(p part, name, problem string) {
-	at := l.walk
+	at := walk{path: l.path[:min(len(l.path), maxName)]}
 	if name != "" {
 		at.path = append(slices.Clip(at.path), step{name: name})
 	}
 	err := fmt.Errorf("%s %s", at.name(), problem)
 	if p.untyped {
-		at.path = at.path[:l.outermost]
+		at.path = at.path[:min(len(at.path), l.outermost)]
 	}
 	l.likely = append(l.likely, loss{at.name(), err})
 }
@@ -79,6 +79,7 @@ const (
 	isInvisible    = `has the type %v, whose data JSON cannot see; give that type a marshaler and an unmarshaler, use another type, or set a Codec`
 	isRounded      = "has an integer beyond 2^53 in an interface, which JSON would round; use a concrete type or a string"
 	needsPointer   = "has the type %v, whose marshaler JSON calls only through a pointer; use a pointer"
+	skippedKey     = "has the type %v, whose marshaler JSON does not call for a key; give that method a value receiver"
 )
 
 func (l *losses) check(p part) bool {
@@ -91,7 +92,9 @@ func (l *losses) check(p part) bool {
 		}
 		return false
 	case p.isKey: // it becomes a string
-		l.needsDecoding = l.needsDecoding || (!p.untyped && !isPlainKey(p.Type()))
+		if !p.untyped && !isPlainKey(p.Type()) {
+			l.checkKey(p)
+		}
 		return false
 	}
 	if !p.untyped {
@@ -114,6 +117,24 @@ func (l *losses) check(p part) bool {
 	return true
 }
 
+// checkKey checks a map's key whose type has methods.
+func (l *losses) checkKey(p part) {
+	l.needsDecoding = true
+	switch {
+	case p.marshalerFrom >= 0:
+		l.checkBeside(p, []int{p.marshalerFrom}, "marshaler")
+	case p.isSkipped() && !readsBackAsKey(p.Value):
+		l.certain = fmt.Errorf("%s "+skippedKey, l.name(), p.Type())
+	}
+}
+
+func readsBackAsKey(key reflect.Value) bool {
+	m := reflect.MakeMap(reflect.MapOf(key.Type(), reflect.TypeFor[bool]()))
+	m.SetMapIndex(key, reflect.ValueOf(true))
+	back := readBack(m)
+	return back.IsValid() && back.MapIndex(key).IsValid()
+}
+
 // noteDecoding is for a part whose type the decoder knows.
 func (l *losses) noteDecoding(p part) {
 	isInterface := p.Kind() == reflect.Interface
@@ -134,7 +155,7 @@ func (l *losses) checkStruct(p part) {
 	case p.hasInvisibleData():
 		l.add(p, "", fmt.Sprintf(isInvisible, p.Type()))
 	case p.unmarshalerFrom >= 0 && !p.untyped && !p.isInlined():
-		l.checkBeside(p, p.unmarshalerFrom, "unmarshaler")
+		l.checkBeside(p, unmarshalerIndex(p.Type()), "unmarshaler")
 	}
 }
 
@@ -143,7 +164,7 @@ func (l *losses) checkStruct(p part) {
 func (l *losses) checkMarshaled(p part) {
 	switch {
 	case p.marshalerFrom >= 0:
-		l.checkBeside(p, p.marshalerFrom, "marshaler")
+		l.checkBeside(p, []int{p.marshalerFrom}, "marshaler")
 		l.take(step{name: "." + p.Type().Field(p.marshalerFrom).Name}, part{Value: p.Field(p.marshalerFrom), untyped: p.untyped})
 	case p.untyped && hasLargeInteger(encoded(p.Value)):
 		l.add(p, "", isRounded)
@@ -152,11 +173,25 @@ func (l *losses) checkMarshaled(p part) {
 	}
 }
 
-// checkBeside checks the other fields of a struct that gets a method from an embedded field.
-func (l *losses) checkBeside(p part, embedded int, method string) {
+// unmarshalerIndex returns the index sequence of the embedded field that declares a struct's unmarshaler.
+func unmarshalerIndex(t reflect.Type) (index []int) {
+	for from := factsOf(t).unmarshalerFrom; from >= 0; from = factsOf(t).unmarshalerFrom {
+		index = append(index, from)
+		t = pointee(t.Field(from).Type)
+	}
+	return index
+}
+
+// checkBeside checks the other fields of a struct that gets a method from the embedded field with
+// this index sequence.
+func (l *losses) checkBeside(p part, embedded []int, method string) {
 	for _, f := range p.fields {
-		if v, err := p.FieldByIndexErr(f.Index); err == nil && f.Index[0] != embedded && !isEmpty(v) && !f.omits(v) {
-			l.add(p, f.Name, fmt.Sprintf(isBesideMethod, method, p.Type().Field(embedded).Name))
+		n := min(len(embedded), len(f.Index))
+		if slices.Equal(f.Index[:n], embedded[:n]) {
+			continue
+		}
+		if v, err := p.FieldByIndexErr(f.Index); err == nil && !isEmpty(v) && !f.omits(v) {
+			l.add(p, f.Name, fmt.Sprintf(isBesideMethod, method, p.Type().FieldByIndex(embedded).Name))
 		}
 	}
 }

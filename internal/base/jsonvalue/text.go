@@ -7,21 +7,37 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"sync"
 	"unicode/utf8"
 )
 
+// replacement is what JSON writes for a byte that is not UTF-8. That depends on the version of Go.
+var replacement = sync.OnceValue(func() []byte { return escaped("\xff") })
+
+func offsetsOf(raw, part []byte) (offsets []int) {
+	for from := 0; ; from += len(part) {
+		i := bytes.Index(raw[from:], part)
+		if i < 0 {
+			return offsets
+		}
+		from += i
+		offsets = append(offsets, from)
+	}
+}
+
 // checkText refuses a value whose encoding raw has U+FFFD in place of bytes that are not UTF-8.
 func checkText(raw []byte, v reflect.Value) (err error) {
-	if !bytes.Contains(raw, []byte(`\ufffd`)) && !bytes.Contains(raw, []byte("\ufffd")) {
+	replaced := offsetsOf(raw, replacement())
+	if len(replaced) == 0 {
 		return nil
 	}
 	seen := map[reference]bool{} // a marshaler may hide a cycle from JSON
 	var w walk
 	w.visit = func(p part) bool {
-		if err != nil || p.isHidden() {
+		if err != nil || p.isHidden() || (p.locks && p.isMarshaled()) {
 			return false
 		}
-		if slices.ContainsFunc(textsOf(p), func(s string) bool { return !utf8.ValidString(s) && isEncodedIn(raw, s) }) {
+		if slices.ContainsFunc(textsOf(p), func(s string) bool { return !utf8.ValidString(s) && isEncodedIn(raw, replaced, s) }) {
 			err = fmt.Errorf("%s is not UTF-8, so JSON would change it; use []byte, or strings.ToValidUTF8", w.name())
 		}
 		return isFirstVisit(seen, p.Value)
@@ -53,9 +69,14 @@ func marshaledText(v reflect.Value) string {
 }
 
 // isEncodedIn is false for a string that a marshaler has left out, or has encoded in its own way.
-func isEncodedIn(raw []byte, s string) bool {
+// replaced has the offsets of the replacements in raw.
+func isEncodedIn(raw []byte, replaced []int, s string) bool {
+	has := func(text []byte) bool {
+		lead := bytes.Index(text, replacement())
+		return slices.ContainsFunc(replaced, func(at int) bool { return at >= lead && bytes.HasPrefix(raw[at-lead:], text) })
+	}
 	once := escaped(s)
-	return bytes.Contains(raw, once) || bytes.Contains(raw, escaped(string(once))) // the option "string" escapes twice
+	return has(once) || has(escaped(string(once))) // the option "string" escapes twice
 }
 
 func escaped(s string) []byte {

@@ -82,13 +82,16 @@ func (w *walk) take(s step, to part) {
 	w.path = w.path[:len(w.path)-1]
 }
 
+// maxName limits the length of a part's name, and so the steps that it needs.
+const maxName = 200
+
 // name returns the name of the current part for an error, with its path in the syntax of Go.
 func (w *walk) name() string {
 	if len(w.path) == 0 {
 		return "the value"
 	}
 	var path strings.Builder
-	for _, s := range w.path {
+	for _, s := range w.path[:min(len(w.path), maxName)] {
 		switch {
 		case s.name != "":
 			path.WriteString(s.name)
@@ -98,7 +101,7 @@ func (w *walk) name() string {
 			fmt.Fprintf(&path, "[%d]", s.index)
 		}
 	}
-	return fmt.Sprintf("field %.200s", strings.TrimPrefix(path.String(), "."))
+	return fmt.Sprintf("field %.*s", maxName, strings.TrimPrefix(path.String(), "."))
 }
 
 // isInlined reports whether p is an embedded struct without a key, whose methods JSON does not call.
