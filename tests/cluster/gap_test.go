@@ -110,6 +110,24 @@ func TestFirstTTLCountsBeforeItIsApplied(t *testing.T) {
 	})
 }
 
+// TestWriteOfMemberThatMissedTheTTLAwaitsIt cuts a member off before the store's only key with a TTL is set.
+func TestWriteOfMemberThatMissedTheTTLAwaitsIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := distant(t, 3, 10*time.Millisecond, patient(time.Second))
+		c.in.Partition([]int{0, 1}, []int{2})
+		setFor(t, c.DB(0), "nonce", time.Minute)
+		c.in.Partition([]int{0}, []int{1}, []int{2})
+		time.Sleep(2 * time.Minute)
+		for i := range 3 {
+			if _, err := c.DB(i).Set(t.Context(), "other", nil); !errors.Is(err, replkv.ErrNoLeader) {
+				t.Errorf("a write on member %d without a quorum: %v", i, err)
+			}
+		}
+		c.in.Net.Heal()
+		noErrors(t, errorOf(c.DB(2).Set(t.Context(), "nonce", nil, replkv.IfAbsent())))
+	})
+}
+
 // TestStaleReadNeedsNoEarlierCallInTerm loses the quorum before a member has served any call under
 // the last leader.
 func TestStaleReadNeedsNoEarlierCallInTerm(t *testing.T) {

@@ -23,7 +23,7 @@ type class struct {
 
 	notBefore uint64 // no round begins before then
 	refusals  int    // rounds in a row that have had no room for any lease
-	lacksRoom bool   // the latest round could delete nothing, because the disk is full
+	stuck     bool   // the latest round could delete nothing, because the disk is full or the class is unreadable
 	behind    bool   // the latest round was full
 	excess    uint64 // by how much work the writers have outrun the rounds since the class fell behind
 
@@ -144,7 +144,7 @@ func (c *class) read(r *diskRound) {
 	} else {
 		c.refusals = 0
 	}
-	c.lacksRoom = c.refusals > mostRefusals || (c.refusals > 0 && !r.soon)
+	c.stuck = c.refusals > mostRefusals || (c.refusals > 0 && !r.soon)
 }
 
 // mostRefusals is how many rounds in a row may wait for room that is to come soon. Callers'

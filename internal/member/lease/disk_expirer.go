@@ -268,14 +268,14 @@ func (x *expirer) next() (_ *diskRound, idle time.Duration) {
 	return nil, min(between(now, first), tick-between(t.stamped, now))
 }
 
-// endOverdue ends awaitOverdue if no lease is left that was due when the term began, except for
-// lack of room.
+// endOverdue ends awaitOverdue if no lease is left that was due when the term began, except in a
+// class that is stuck.
 func (t *diskTerm) endOverdue() {
 	if !t.hurries {
 		return
 	}
 	for c := leasetable.Unstarted + 1; c < leasetable.Classes; c++ {
-		if t.classes[c].head.At <= t.began && !t.classes[c].lacksRoom {
+		if t.classes[c].head.At <= t.began && !t.classes[c].stuck {
 			return
 		}
 	}
@@ -286,6 +286,9 @@ func (t *diskTerm) endOverdue() {
 func (x *expirer) serve(ctx context.Context, r *diskRound) {
 	err := x.disk.deadlines(ctx, r.from, func(l leasetable.Listing) bool { return r.take(l, x) })
 	if err != nil {
+		x.mu.Lock()
+		r.class.stuck = true
+		x.mu.Unlock()
 		x.postponeClass(r, roomPause)
 		return
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/codec/leasetable"
+	"github.com/replkv/replkv/kv"
 )
 
 // withoutRoom is a member with one overdue lease, whose deletion is always refused.
@@ -51,4 +52,24 @@ func TestOverdueLeaseIsAwaitedBrieflyIfItHasRoomSoon(t *testing.T) {
 			}
 		})
 	}
+}
+
+// unreadable is a member whose index of deadlines is damaged.
+type unreadable struct{ withoutRoom }
+
+func (unreadable) deadlines(context.Context, leasetable.Deadline, func(leasetable.Listing) bool) error {
+	return kv.ErrCorrupt
+}
+
+func TestUnreadableDeadlinesHoldUpNoCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		x := &expirer{disk: unreadable{withoutRoom{began: time.Now()}}, wake: make(chan struct{}, 1)}
+		x.begin(1, termBegan)
+		go x.run(ctx)
+		if err := x.awaitOverdue(ctx, 1); err != nil {
+			t.Error(err)
+		}
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/kv"
 )
 
 // This file keeps calls from seeing overdue keys: those whose TTL had ended when the leader's term
@@ -22,20 +23,20 @@ func (l *Leases) MayReadOverdue(cleared uint64) bool {
 	return cleared < st.CommandTerm && (st.AnyDiskLease() || l.anyOwn())
 }
 
-// MayWriteOverdue reports whether the leader's state may have overdue keys. Without keys with a TTL,
-// only the member's first writes wait, because its state may be empty or far behind.
+// MayWriteOverdue reports whether the leader's state may have overdue keys. A member without keys with
+// a TTL may have missed some since it lost its leader. But none of those can end before the shortest TTL
+// has passed, so the writes of a quick failover need not wait.
 func (l *Leases) MayWriteOverdue() bool {
-	cleared := l.cleared.Load()
-	if !l.anyOwn() {
-		return cleared == 0
+	if term, led := l.cfg.Node.Term(); led && l.cleared.Load() >= term {
+		return false
 	}
-	term, led := l.cfg.Node.Term()
-	return !led || cleared < term
+	lost := l.lostLeader.Load()
+	return l.anyOwn() || (lost != nil && time.Since(*lost) >= kv.MinLeaseTTL)
 }
 
 func (l *Leases) anyOwn() bool { return hidden.Of(l.cfg.State).AnyOwn() }
 
-// AwaitOverdue waits until the leader has deleted the overdue keys, or lacks the disk space for that.
+// AwaitOverdue waits until the leader has deleted the overdue keys, or cannot do so.
 func (l *Leases) AwaitOverdue(ctx context.Context) error {
 	term, _ := l.cfg.Node.Term() // the answer is from this term or a later one
 	if _, err := l.Ask(ctx, false, nil); err != nil {
@@ -52,10 +53,14 @@ func (l *Leases) AwaitOverdue(ctx context.Context) error {
 func (l *Leases) watchOverdue() {
 	for l.cfg.Ctx.Err() == nil {
 		leadership := l.cfg.Node.Leadership()
-		if _, led := l.cfg.Node.Term(); led {
-			l.AwaitOverdue(leadership) // tries until the leader changes
+		_, led := l.cfg.Node.Term()
+		if !led || l.AwaitOverdue(leadership) != nil { // it tries until the leader changes
+			<-leadership.Done()
+			continue
 		}
+		l.lostLeader.Store(nil)
 		<-leadership.Done()
+		l.lostLeader.Store(new(time.Now()))
 	}
 }
 
