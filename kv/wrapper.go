@@ -48,7 +48,8 @@ func embeddedStore(wrapper KV) KV {
 		v = copied
 	}
 	for _, f := range reflect.VisibleFields(v.Type()) {
-		if !f.Anonymous || !f.Type.Implements(reflect.TypeFor[KV]()) {
+		// The fields of an embedded struct come next. A copy of it could include a lock.
+		if !f.Anonymous || f.Type.Kind() == reflect.Struct || !f.Type.Implements(reflect.TypeFor[KV]()) {
 			continue
 		}
 		if field, err := v.FieldByIndexErr(f.Index); err == nil && !field.IsZero() {

@@ -128,6 +128,36 @@ func TestWriteOfMemberThatMissedTheTTLAwaitsIt(t *testing.T) {
 	})
 }
 
+// TestWritesThatAwaitOverdueKeysAreInProgress checks that MaxInFlightBytes and Shutdown count them.
+func TestWritesThatAwaitOverdueKeysAreInProgress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const writes = 20
+		c := distant(t, 3, 10*time.Millisecond, WithConfig(func(_ int, cfg *replkv.Config) {
+			cfg.MaxInFlightBytes = 16 << 20
+		}))
+		setFor(t, c.DB(0), "token", time.Hour)
+		c.in.Partition([]int{0}, []int{1}, []int{2})
+		time.Sleep(5 * time.Second)
+		value := make([]byte, 1<<20)
+		errs := make(chan error, writes)
+		for range writes {
+			go func() { errs <- errorOf(c.DB(2).Set(t.Context(), "large", value)) }()
+		}
+		synctest.Wait()
+		refused := len(errs)
+		if refused == 0 || refused == writes {
+			t.Fatalf("%d of %d writes are refused at once", refused, writes)
+		}
+		c.in.Net.Heal()
+		c.Stop(2)
+		for i := range writes {
+			if err := <-errs; (i < refused && !errors.Is(err, replkv.ErrOverloaded)) || (i >= refused && err != nil) {
+				t.Errorf("write %d: %v", i, err)
+			}
+		}
+	})
+}
+
 // TestStaleReadNeedsNoEarlierCallInTerm loses the quorum before a member has served any call under
 // the last leader.
 func TestStaleReadNeedsNoEarlierCallInTerm(t *testing.T) {

@@ -47,7 +47,7 @@ func factsWithin(t reflect.Type, outer []reflect.Type) *facts {
 		f.plain = isPlainKey(t.Key()) && isPlain(t.Elem())
 	case reflect.Struct:
 		f.fields = fieldsOf(t)
-		f.locks = slices.ContainsFunc(reflect.VisibleFields(t), func(x reflect.StructField) bool { return pointee(x.Type).PkgPath() == "sync" })
+		f.locks = slices.ContainsFunc(reflect.VisibleFields(t), isMutex)
 		f.invisible = invisibleFields(t, slices.ContainsFunc(f.fields, func(x field) bool { return x.key != "" }))
 		f.plain = len(f.invisible) == 0 && !slices.ContainsFunc(f.fields, func(x field) bool {
 			return x.key == "" || x.hidden || x.unsettable || !isPlain(x.Type)
@@ -64,4 +64,9 @@ func factsWithin(t reflect.Type, outer []reflect.Type) *facts {
 func isPlainKey(t reflect.Type) bool {
 	zero := reflect.Zero(t)
 	return (t.Kind() == reflect.String || zero.CanInt() || zero.CanUint()) && factsOf(t).plain
+}
+
+func isMutex(f reflect.StructField) bool {
+	t := pointee(f.Type)
+	return t == reflect.TypeFor[sync.Mutex]() || t == reflect.TypeFor[sync.RWMutex]()
 }

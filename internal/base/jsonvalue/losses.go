@@ -92,7 +92,7 @@ func (l *losses) check(p part) bool {
 		}
 		return false
 	case p.isKey: // it becomes a string
-		if !p.untyped && !isPlainKey(p.Type()) {
+		if !isPlainKey(p.Type()) {
 			l.checkKey(p)
 		}
 		return false
@@ -119,11 +119,13 @@ func (l *losses) check(p part) bool {
 
 // checkKey checks a map's key whose type has methods.
 func (l *losses) checkKey(p part) {
-	l.needsDecoding = true
+	l.needsDecoding = l.needsDecoding || !p.untyped
 	switch {
-	case p.marshalerFrom >= 0:
-		l.checkBeside(p, []int{p.marshalerFrom}, "marshaler")
-	case p.isSkipped() && !readsBackAsKey(p.Value):
+	case len(p.marshalerAt) > 0:
+		l.checkBeside(p, p.marshalerAt, "marshaler")
+	case p.untyped || !p.isSkipped():
+	case p.Kind() == reflect.String && marshaledText(p.Value) == p.String(): // JSON writes the same
+	case !readsBackAsKey(p.Value):
 		l.certain = fmt.Errorf("%s "+skippedKey, l.name(), p.Type())
 	}
 }
@@ -154,8 +156,8 @@ func (l *losses) checkStruct(p part) {
 		l.add(p, "", fmt.Sprintf(needsPointer, p.Type()))
 	case p.hasInvisibleData():
 		l.add(p, "", fmt.Sprintf(isInvisible, p.Type()))
-	case p.unmarshalerFrom >= 0 && !p.untyped && !p.isInlined():
-		l.checkBeside(p, unmarshalerIndex(p.Type()), "unmarshaler")
+	case len(p.unmarshalerAt) > 0 && !p.untyped && !p.isInlined():
+		l.checkBeside(p, p.unmarshalerAt, "unmarshaler")
 	}
 }
 
@@ -163,23 +165,15 @@ func (l *losses) checkStruct(p part) {
 // of p, because they are the marshaler's business.
 func (l *losses) checkMarshaled(p part) {
 	switch {
-	case p.marshalerFrom >= 0:
-		l.checkBeside(p, []int{p.marshalerFrom}, "marshaler")
-		l.take(step{name: "." + p.Type().Field(p.marshalerFrom).Name}, part{Value: p.Field(p.marshalerFrom), untyped: p.untyped})
+	case len(p.marshalerAt) > 0:
+		from := p.marshalerAt[0]
+		l.checkBeside(p, []int{from}, "marshaler")
+		l.take(step{name: "." + p.Type().Field(from).Name}, part{Value: p.Field(from), untyped: p.untyped})
 	case p.untyped && hasLargeInteger(encoded(p.Value)):
 		l.add(p, "", isRounded)
 	case !p.untyped && !p.unmarshals && p.hasInvisibleData() && !bytes.Equal(encoded(p.Value), encoded(reflect.Zero(p.Type()))):
 		l.add(p, "", fmt.Sprintf(isInvisible, p.Type()))
 	}
-}
-
-// unmarshalerIndex returns the index sequence of the embedded field that declares a struct's unmarshaler.
-func unmarshalerIndex(t reflect.Type) (index []int) {
-	for from := factsOf(t).unmarshalerFrom; from >= 0; from = factsOf(t).unmarshalerFrom {
-		index = append(index, from)
-		t = pointee(t.Field(from).Type)
-	}
-	return index
 }
 
 // checkBeside checks the other fields of a struct that gets a method from the embedded field with

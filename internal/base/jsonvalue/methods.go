@@ -7,6 +7,7 @@ import (
 	"io"
 	"reflect"
 	"runtime"
+	"slices"
 	"sync"
 )
 
@@ -34,9 +35,9 @@ type methods struct {
 	value        marshalers
 	pointer      marshalers
 	// A struct can get a method from a field that it embeds, and that method knows no other field. These
-	// are the indexes of such fields, or -1.
-	marshalerFrom   int
-	unmarshalerFrom int
+	// are the index sequences of such fields, or nil.
+	marshalerAt   []int
+	unmarshalerAt []int
 }
 
 // marshalers has the methods that JSON may call to encode a value.
@@ -46,7 +47,7 @@ type marshalers struct {
 }
 
 func methodsOf(t reflect.Type) methods {
-	m := methods{marshalerFrom: -1, unmarshalerFrom: -1}
+	var m methods
 	if t.Kind() == reflect.Pointer || t.Kind() == reflect.Interface {
 		return m
 	}
@@ -56,8 +57,8 @@ func methodsOf(t reflect.Type) methods {
 	m.marshals = m.pointer != marshalers{}
 	m.unmarshals = unmarshalerOf(p).Name != ""
 	m.needsAddress = m.value != m.pointer
-	m.marshalerFrom = promotedFrom(t, marshalerOf)
-	m.unmarshalerFrom = promotedFrom(t, unmarshalerOf)
+	m.marshalerAt = declaredAt(t, marshalerOf)
+	m.unmarshalerAt = declaredAt(t, unmarshalerOf)
 	return m
 }
 
@@ -109,6 +110,17 @@ func takesStream(m reflect.Method, name string) bool {
 	return stream.Kind() == reflect.Pointer && stream.Elem().PkgPath() == "encoding/json/jsontext" && stream.Elem().Name() == name
 }
 
+// declaredAt returns the index sequence of the embedded field that declares a struct's method.
+func declaredAt(t reflect.Type, method func(reflect.Type) reflect.Method) (index []int) {
+	var outer []reflect.Type // a type can embed itself
+	for from := promotedFrom(t, method); from >= 0 && !slices.Contains(outer, t); from = promotedFrom(t, method) {
+		outer = append(outer, t)
+		index = append(index, from)
+		t = pointee(t.Field(from).Type)
+	}
+	return index
+}
+
 // promotedFrom returns the index of the embedded field from which type t gets a method, or -1.
 func promotedFrom(t reflect.Type, method func(reflect.Type) reflect.Method) int {
 	m := innermost(t, method)
@@ -118,7 +130,7 @@ func promotedFrom(t reflect.Type, method func(reflect.Type) reflect.Method) int 
 	from := -1
 	for f := range t.Fields() {
 		candidate := innermost(pointee(f.Type), method)
-		if f.Anonymous && candidate.Name == m.Name && (from < 0 || !isGenerated(candidate)) { // the shallowest one wins
+		if f.Anonymous && pointee(f.Type) != t && candidate.Name == m.Name && (from < 0 || !isGenerated(candidate)) { // the shallowest one wins
 			from = f.Index[0]
 		}
 	}

@@ -23,6 +23,16 @@ func (l *level) UnmarshalText(text []byte) error {
 	return nil
 }
 
+// lowered is changed by its own unmarshaler, whether or not JSON calls its marshaler.
+type lowered string
+
+func (l *lowered) MarshalText() ([]byte, error) { return []byte(*l), nil }
+
+func (l *lowered) UnmarshalText(text []byte) error {
+	*l = lowered(strings.ToLower(string(text)))
+	return nil
+}
+
 func TestRefusesKeysThatDoNotReadBack(t *testing.T) {
 	type endpoint struct {
 		netip.Addr
@@ -32,16 +42,25 @@ func TestRefusesKeysThatDoNotReadBack(t *testing.T) {
 	wantRefusals(t, map[string]refusal{
 		"a promoted marshaler": {map[endpoint]int{{host, 1}: 1}, "Port is hidden by the marshaler"},
 		"a pointer receiver":   {map[level]int{1: 1}, "does not call for a key"},
+		"two levels down":      {map[struct{ endpoint }]int{{endpoint{host, 1}}: 1}, "Port is hidden by the marshaler"},
+		"in an interface":      {[]any{map[endpoint]int{{host, 1}: 1}}, "Port is hidden by the marshaler"},
 	})
-	if _, err := (Codec{}).Marshal(map[netip.Addr]int{host: 1}); err != nil {
-		t.Error(err)
+	for _, value := range []any{map[netip.Addr]int{host: 1}, map[lowered]int{"A": 1}} {
+		if _, err := (Codec{}).Marshal(value); err != nil {
+			t.Error(err)
+		}
 	}
 }
 
 func TestRefusesAFieldBesideADeepUnmarshaler(t *testing.T) {
 	type outer struct{ extended }
+	type Layer struct {
+		*Layer
+		extended
+	}
 	wantRefusals(t, map[string]refusal{
-		"two levels down": {outer{extended{Extra: 1}}, "field extended.Extra is hidden by the unmarshaler"},
+		"two levels down":              {outer{extended{Extra: 1}}, "field extended.Extra is hidden by the unmarshaler"},
+		"in a type that embeds itself": {Layer{extended: extended{Extra: 1}}, "field extended.Extra is hidden by the unmarshaler"},
 	})
 }
 

@@ -101,21 +101,18 @@ func (c *Calls) Wrap(op string, outcome kv.Outcome, err error) error {
 // Failed returns the error for a failed call. It matches ErrClosed if the store has stopped, and
 // ErrNoLeader if the call timed out while there was no leader.
 func (c *Calls) Failed(ctx context.Context, op string, outcome kv.Outcome, err error) error {
-	return c.Wrap(op, outcome, c.Explain(ctx, err))
-}
-
-// Explain returns the cause that Failed gives.
-func (c *Calls) Explain(ctx context.Context, err error) error {
 	if inner, ok := errors.AsType[*kv.Error](err); ok {
 		err = inner.Err
 	}
 	switch {
 	case c.limits.ctx.Err() == nil:
-		return c.leaderless(WithCtx(ctx, err))
+		err = c.leaderless(WithCtx(ctx, err))
 	case errors.Is(err, kv.ErrClosed):
-		return WithCtx(ctx, context.Cause(c.limits.ctx))
+		err = WithCtx(ctx, context.Cause(c.limits.ctx))
+	default:
+		err = WithCtx(ctx, fmt.Errorf("%w: %w", context.Cause(c.limits.ctx), err))
 	}
-	return WithCtx(ctx, fmt.Errorf("%w: %w", context.Cause(c.limits.ctx), err))
+	return c.Wrap(op, outcome, err)
 }
 
 // NoLeader returns a kv.ErrNoLeader that says what prevents an election.

@@ -64,12 +64,16 @@ func notDone(err error) error { return &kv.Error{Outcome: kv.OutcomeNotDone, Err
 // is done. Resending the same bytes is safe, because the session applies them only once. If Commit
 // fails, maybe reports whether the batch may have been applied.
 func (n *Node) Commit(ctx context.Context, raw []byte) (res *command.BatchResult, maybe bool, err error) {
-	return n.CommitDraft(ctx, command.Draft{Head: raw})
+	return n.CommitDraft(ctx, command.Draft{Head: raw}, func(context.Context) error { return nil })
 }
 
-// CommitDraft is like Commit. The operations are not read after it has returned.
-func (n *Node) CommitDraft(ctx context.Context, batch command.Draft) (res *command.BatchResult, maybe bool, err error) {
+// CommitDraft is like Commit. The operations are not read after it has returned. Each attempt
+// first calls await, which may hold the batch back from that leader.
+func (n *Node) CommitDraft(ctx context.Context, batch command.Draft, await func(context.Context) error) (res *command.BatchResult, maybe bool, err error) {
 	maybe, err = n.AtLeader(ctx, func(ctx context.Context, l Leader) (err error) {
+		if err := await(ctx); err != nil {
+			return notDone(err)
+		}
 		res, err = n.Send(ctx, l, batch)
 		return err
 	}, func(err error) bool {

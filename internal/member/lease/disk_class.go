@@ -1,11 +1,13 @@
 package lease
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/replkv/replkv/internal/codec/clock"
 	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/internal/codec/txnlimit"
+	"github.com/replkv/replkv/kv"
 )
 
 // never is above every deadline.
@@ -22,7 +24,7 @@ type class struct {
 	inserted leasetable.Deadline
 
 	notBefore uint64 // no round begins before then
-	refusals  int    // rounds in a row that have had no room for any lease
+	refusals  int    // rounds in a row that have had no room for any lease, or could not read
 	stuck     bool   // the latest round could delete nothing, because the disk is full or the class is unreadable
 	behind    bool   // the latest round was full
 	excess    uint64 // by how much work the writers have outrun the rounds since the class fell behind
@@ -145,6 +147,12 @@ func (c *class) read(r *diskRound) {
 		c.refusals = 0
 	}
 	c.stuck = c.refusals > mostRefusals || (c.refusals > 0 && !r.soon)
+}
+
+// failed notes a round that could not read the class. Any error but damage may pass.
+func (c *class) failed(err error) {
+	c.refusals++
+	c.stuck = c.refusals > mostRefusals || errors.Is(err, kv.ErrCorrupt)
 }
 
 // mostRefusals is how many rounds in a row may wait for room that is to come soon. Callers'

@@ -287,7 +287,7 @@ func (x *expirer) serve(ctx context.Context, r *diskRound) {
 	err := x.disk.deadlines(ctx, r.from, func(l leasetable.Listing) bool { return r.take(l, x) })
 	if err != nil {
 		x.mu.Lock()
-		r.class.stuck = true
+		r.class.failed(err)
 		x.mu.Unlock()
 		x.postponeClass(r, roomPause)
 		return

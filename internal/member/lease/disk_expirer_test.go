@@ -2,6 +2,7 @@ package lease
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -54,22 +55,29 @@ func TestOverdueLeaseIsAwaitedBrieflyIfItHasRoomSoon(t *testing.T) {
 	}
 }
 
-// unreadable is a member whose index of deadlines is damaged.
-type unreadable struct{ withoutRoom }
-
-func (unreadable) deadlines(context.Context, leasetable.Deadline, func(leasetable.Listing) bool) error {
-	return kv.ErrCorrupt
+// unreadable is a member that cannot read its index of deadlines.
+type unreadable struct {
+	withoutRoom
+	err error
 }
 
-func TestUnreadableDeadlinesHoldUpNoCall(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
-		defer cancel()
-		x := &expirer{disk: unreadable{withoutRoom{began: time.Now()}}, wake: make(chan struct{}, 1)}
-		x.begin(1, termBegan)
-		go x.run(ctx)
-		if err := x.awaitOverdue(ctx, 1); err != nil {
-			t.Error(err)
-		}
-	})
+func (m unreadable) deadlines(context.Context, leasetable.Deadline, func(leasetable.Listing) bool) error {
+	return m.err
+}
+
+func TestUnreadableDeadlinesAreAwaitedBrieflyUnlessDamaged(t *testing.T) {
+	for failure, want := range map[error]time.Duration{kv.ErrCorrupt: 0, errors.New("too many open files"): 3 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			began := time.Now()
+			x := &expirer{disk: unreadable{withoutRoom{began: began}, failure}, wake: make(chan struct{}, 1)}
+			x.begin(1, termBegan)
+			go x.run(ctx)
+			err := x.awaitOverdue(ctx, 1)
+			if took := time.Since(began); err != nil || took != want {
+				t.Errorf("with %q, awaitOverdue returned %v after %v, want nil after %v", failure, err, took, want)
+			}
+		})
+	}
 }
