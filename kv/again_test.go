@@ -144,9 +144,9 @@ func TestRunsAgain(t *testing.T) {
 			_, err := kv.ClearRange(ctx, shortScans{s}, kv.Prefix("users/"))
 			return err
 		}},
-		{name: "Build", to: both, run: build, between: func(d *directory) { d.change(both...) }},
+		{name: "Build", to: both, run: build, between: func(d *directory) { d.change(byAge, dormant(byEmail)) }},
 		{name: "Build beside a program without the index", from: indexes{byEmail}, to: both, run: build,
-			between: func(d *directory) { d.change(byEmail) }},
+			between: func(d *directory) { d.change(dormant(byEmail)) }},
 		{name: "Build finds a duplicate", from: indexes{byAge}, to: indexes{byAge},
 			before: func(d *directory) { d.set("twin", d.records["u9"], byAge) },
 			run: func(ctx context.Context, s kv.KV) error {
@@ -162,7 +162,7 @@ func TestRunsAgain(t *testing.T) {
 				put(d.t, kv.Table[user]{Store: d.db, Prefix: "users/"}, "u3", d.records["u3"])
 			},
 			run: func(ctx context.Context, s kv.KV) error { return users(s, both...).Rebuild(ctx) }},
-		{name: "DropIndex", from: both, to: indexes{byAge}, run: drop, between: func(d *directory) { d.change(both...) }},
+		{name: "DropIndex", from: both, to: indexes{byAge}, run: drop, between: func(d *directory) { d.change(byAge, dormant(byEmail)) }},
 		{name: "DropIndex and Build", from: both, to: both,
 			run: func(ctx context.Context, s kv.KV) error {
 				if err := drop(ctx, s); err != nil {
@@ -171,7 +171,7 @@ func TestRunsAgain(t *testing.T) {
 				return build(ctx, s)
 			},
 			between: func(d *directory) { // Build meets what DropIndex has left
-				d.change(both...)
+				d.change(byAge, dormant(byEmail))
 				must(d.t, build(d.t.Context(), d.db))
 				if got := d.data(); !maps.Equal(got, d.model()) {
 					d.t.Errorf("after Build, the store has %q", got)

@@ -324,7 +324,9 @@ func TestAddAndDropIndex(t *testing.T) {
 		wantProblems(t, old, "age:")
 		must(t, old.Build(ctx))
 		load(t, old, 300)
-		put(t, current, "new", user{Email: "new@"})
+		rollingOut := users(s, byAge, dormant(byEmail))
+		refused[kv.Revision](t, kv.ErrIndexNotReady)(current.Set(ctx, "new", user{Email: "new@"}))
+		put(t, rollingOut, "new", user{Email: "new@"})
 		put(t, old, "old", user{Email: "old@"}) // both versions can write until Build
 		notReady(current.Count(ctx, "email", kv.All()))
 
@@ -354,7 +356,8 @@ func TestAddAndDropIndex(t *testing.T) {
 
 		must(t, errors.Join(old.DropIndex(ctx, "email"), old.DropIndex(ctx, "email")))
 		put(t, old, "x", user{Email: "7@"})
-		put(t, current, "y", user{Email: "7@"})
+		refused[kv.Revision](t, kv.ErrIndexNotReady)(current.Set(ctx, "y", user{Email: "7@"}))
+		put(t, rollingOut, "y", user{Email: "7@"})
 		if n, err := s.Count(ctx, kv.Prefix("_index/users/rows/email/")); n != 0 || err != nil {
 			t.Errorf("%d rows are left, %v", n, err)
 		}
