@@ -38,7 +38,8 @@ func skippedMarshalers(v reflect.Value) (skips bool, harmed error) {
 		if !p.isSkipped() {
 			return (p.Kind() == reflect.Struct || p.Kind() == reflect.Array) && !p.isMarshaled()
 		}
-		if skips = true; harmed == nil && !isHarmless(p) {
+		skips = true
+		if harmed == nil && !isHarmless(p) {
 			harmed = fmt.Errorf("%s does not read back what its marshaler writes", w.name())
 		}
 		return false

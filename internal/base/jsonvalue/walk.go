@@ -38,7 +38,8 @@ func (w *walk) enter(p part) {
 	}
 	switch p.Kind() {
 	case reflect.Pointer:
-		if p.Value = p.Elem(); p.IsValid() {
+		p.Value = p.Elem()
+		if p.IsValid() {
 			w.enter(p)
 		}
 	case reflect.Interface:

@@ -98,7 +98,7 @@ func (n *Node) proposeDowntime(term uint64) error {
 		return nil
 	}
 	since, counts := n.gap.began(st)
-	if !counts || time.Since(since) < time.Millisecond {
+	if !counts || time.Since(since) < time.Millisecond { // the running time has no smaller unit
 		return nil
 	}
 	granted := runningGrants(n.cfg.Leases)
