@@ -31,7 +31,7 @@ func (db *DB) ClientHandler(opts ...ServiceOption) http.Handler { return db.webH
 
 func (db *DB) webHandler(opts ...ServiceOption) *web.Handler {
 	o, _ := db.serviceOptions(opts) // each caller gets the error
-	keys := service.NewKeys(serviceBackend{db}, o, web.RoomBytes(db.cfg.sizes().Budget)>>20)
+	keys := service.NewKeys(serviceBackend{db}, o)
 	return &web.Handler{
 		Store:         keys,
 		Audit:         db.audit,

@@ -45,6 +45,7 @@ const (
 	KV_Revision_FullMethodName    = "/replkv.v1.KV/Revision"
 	KV_OpenSession_FullMethodName = "/replkv.v1.KV/OpenSession"
 	KV_Write_FullMethodName       = "/replkv.v1.KV/Write"
+	KV_Announce_FullMethodName    = "/replkv.v1.KV/Announce"
 )
 
 // KVClient is the client API for KV service.
@@ -94,6 +95,11 @@ type KVClient interface {
 	// fails, the others are still executed. The same batch may be sent again, to any
 	// member. It is executed only once, and a retry returns the same results.
 	Write(ctx context.Context, in *WriteRequest, opts ...grpc.CallOption) (*WriteResponse, error)
+	// Announce lets a large write wait in the client until the member has memory for it.
+	// Call it before a write above 128 KiB, on the same connection. Send the write after
+	// STATE_GRANTED, and cancel this call once the write has its answer. If Announce
+	// fails, send the write anyway.
+	Announce(ctx context.Context, in *AnnounceRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AnnounceResponse], error)
 }
 
 type kVClient struct {
@@ -252,6 +258,25 @@ func (c *kVClient) Write(ctx context.Context, in *WriteRequest, opts ...grpc.Cal
 	return out, nil
 }
 
+func (c *kVClient) Announce(ctx context.Context, in *AnnounceRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AnnounceResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &KV_ServiceDesc.Streams[2], KV_Announce_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[AnnounceRequest, AnnounceResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type KV_AnnounceClient = grpc.ServerStreamingClient[AnnounceResponse]
+
 // KVServer is the server API for KV service.
 // All implementations must embed UnimplementedKVServer
 // for forward compatibility.
@@ -299,6 +324,11 @@ type KVServer interface {
 	// fails, the others are still executed. The same batch may be sent again, to any
 	// member. It is executed only once, and a retry returns the same results.
 	Write(context.Context, *WriteRequest) (*WriteResponse, error)
+	// Announce lets a large write wait in the client until the member has memory for it.
+	// Call it before a write above 128 KiB, on the same connection. Send the write after
+	// STATE_GRANTED, and cancel this call once the write has its answer. If Announce
+	// fails, send the write anyway.
+	Announce(*AnnounceRequest, grpc.ServerStreamingServer[AnnounceResponse]) error
 	mustEmbedUnimplementedKVServer()
 }
 
@@ -347,6 +377,9 @@ func (UnimplementedKVServer) OpenSession(context.Context, *OpenSessionRequest) (
 }
 func (UnimplementedKVServer) Write(context.Context, *WriteRequest) (*WriteResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Write not implemented")
+}
+func (UnimplementedKVServer) Announce(*AnnounceRequest, grpc.ServerStreamingServer[AnnounceResponse]) error {
+	return status.Error(codes.Unimplemented, "method Announce not implemented")
 }
 func (UnimplementedKVServer) mustEmbedUnimplementedKVServer() {}
 func (UnimplementedKVServer) testEmbeddedByValue()            {}
@@ -589,6 +622,17 @@ func _KV_Write_Handler(srv interface{}, ctx context.Context, dec func(interface{
 	return interceptor(ctx, in, info, handler)
 }
 
+func _KV_Announce_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(AnnounceRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(KVServer).Announce(m, &grpc.GenericServerStream[AnnounceRequest, AnnounceResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type KV_AnnounceServer = grpc.ServerStreamingServer[AnnounceResponse]
+
 // KV_ServiceDesc is the grpc.ServiceDesc for KV service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -650,6 +694,11 @@ var KV_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Watch",
 			Handler:       _KV_Watch_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "Announce",
+			Handler:       _KV_Announce_Handler,
 			ServerStreams: true,
 		},
 	},

@@ -24,6 +24,7 @@ import (
 // Config configures a Reader.
 type Config struct {
 	ElectionTimeout time.Duration
+	RemoteReads     int // how many reads of remote clients may take values from the disk at a time
 
 	Calls   *call.Calls
 	Dir     *datadir.Dir
@@ -55,6 +56,8 @@ type Reader struct {
 
 	LeaseLists wait.Slots // see maxLeaseLists
 	LongReads  wait.Slots // for read-only transactions; see store/longread.go
+
+	remoteReads wait.Slots // see valuesFromState
 }
 
 // New returns the Reader of a member.
@@ -64,6 +67,8 @@ func New(cfg Config) *Reader {
 		state:      cfg.Dir.State,
 		LeaseLists: make(wait.Slots, maxLeaseLists),
 		LongReads:  wait.ProcessorSlots(),
+
+		remoteReads: make(wait.Slots, cfg.RemoteReads),
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/serve/room"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -16,11 +17,11 @@ import (
 
 func (c *call) get(req request) error {
 	hold := c.link.forAnswer()
-	defer hold.release()
+	defer hold.Release()
 	var item kv.Item
-	err := hold.fill(c.ctx, func() (need int, err error) {
+	err := hold.Fill(c.ctx, func() (need int, err error) {
 		found, err := c.Store.Get(c.ctx, req.key)
-		if c.r.Method != http.MethodHead && !hold.resize(len(found.Value)) {
+		if c.r.Method != http.MethodHead && !hold.Resize(len(found.Value)) {
 			return len(found.Value), nil
 		}
 		item = found
@@ -35,14 +36,14 @@ func (c *call) get(req request) error {
 	c.w.Header().Set("Content-Type", "application/octet-stream")
 	c.w.Header().Set("Content-Length", strconv.Itoa(len(item.Value)))
 	if c.r.Method != http.MethodHead {
-		_, _ = hold.writer(c.w).Write(item.Value) // it fails only if the caller has gone
+		_, _ = c.link.writer(hold, c.w).Write(item.Value) // it fails only if the caller has gone
 	}
 	return nil
 }
 
 func (c *call) put(req request) error {
 	hold := c.link.forUpload()
-	defer hold.release()
+	defer hold.Release()
 	value, err := c.readBody(hold)
 	if err = cmp.Or(err, c.checkWhole(value)); err != nil {
 		return err
@@ -51,7 +52,7 @@ func (c *call) put(req request) error {
 	if err != nil {
 		return err
 	}
-	hold.release()
+	hold.Release()
 	answer(c.w, http.StatusOK, struct {
 		Revision int64 `json:"revision"`
 	}{res.GetRevision()})
@@ -71,7 +72,7 @@ func (c *call) delete(req request) error {
 }
 
 // readBody waits for room before it reads a large body, which stays in the network meanwhile.
-func (c *call) readBody(hold *hold) ([]byte, error) {
+func (c *call) readBody(hold *room.Hold) ([]byte, error) {
 	if c.r.Body == nil { // the request is from http.NewRequest
 		return nil, nil
 	}
@@ -81,19 +82,19 @@ func (c *call) readBody(hold *hold) ([]byte, error) {
 	var body bytes.Buffer
 	size := int(c.r.ContentLength)
 	if size < 0 { // it comes in chunks, and is probably small
-		if err := c.readUpTo(&body, c.r.Body, small); err != nil || body.Len() <= small {
+		if err := c.readUpTo(&body, c.r.Body, room.Small); err != nil || body.Len() <= room.Small {
 			return body.Bytes(), err
 		}
 		size = c.ValueBytes
 	}
-	if err := hold.await(c.ctx, size); err != nil {
+	if err := hold.Await(c.ctx, size); err != nil {
 		return nil, err
 	}
 	if hold != nil { // without a limit, the memory must follow the bytes that have really arrived
 		body = *bytes.NewBuffer(append(make([]byte, 0, max(size, body.Len())+1+bytes.MinRead), body.Bytes()...))
 	}
-	err := c.readUpTo(&body, hold.reader(c.r.Body), c.ValueBytes)
-	hold.rest()
+	err := c.readUpTo(&body, c.link.reader(hold, c.r.Body), c.ValueBytes)
+	hold.Rest()
 	return body.Bytes(), err
 }
 
@@ -153,8 +154,8 @@ func (c *call) skipBody() {
 		return
 	}
 	var err error
-	for skipped := 0; err == nil && skipped < mostSkipped; skipped += small {
-		_, err = io.CopyN(io.Discard, c.r.Body, small)
+	for skipped := 0; err == nil && skipped < mostSkipped; skipped += room.Small {
+		_, err = io.CopyN(io.Discard, c.r.Body, room.Small)
 		c.link.received()
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/replkv/replkv/internal/base/audit"
+	"github.com/replkv/replkv/internal/serve/room"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -26,9 +27,9 @@ type page struct {
 
 func (c *call) list(req request) error {
 	hold := c.link.forAnswer()
-	defer hold.release()
+	defer hold.Release()
 	var p page
-	err := hold.fill(c.ctx, func() (need int, err error) {
+	err := hold.Fill(c.ctx, func() (need int, err error) {
 		p, need, err = c.scan(req.from, hold)
 		return need, err
 	})
@@ -40,12 +41,12 @@ func (c *call) list(req request) error {
 		c.Audit.Record(c.ctx, audit.Bulk, "range read", "op", "Scan", "keys", req.from.keys())
 	}
 	c.w.Header().Set("Content-Type", "application/json")
-	p.write(bufio.NewWriter(hold.writer(c.w)), req.from.prefix)
+	p.write(bufio.NewWriter(c.link.writer(hold, c.w)), req.from.prefix)
 	return nil
 }
 
 // scan returns a page, or else how much room it needs for that.
-func (c *call) scan(from cursor, hold *hold) (p page, need int, _ error) {
+func (c *call) scan(from cursor, hold *room.Hold) (p page, need int, _ error) {
 	opts := []kv.ScanOption{kv.Limit(pageItems + 1), kv.ReadAt(&p.revision)}
 	if from.revision != 0 {
 		opts = append(opts, kv.AtRevision(from.revision))
@@ -62,15 +63,15 @@ func (c *call) scan(from cursor, hold *hold) (p page, need int, _ error) {
 		}
 		size = grown
 		switch {
-		case hold.cover(size):
+		case hold.Cover(size):
 			p.items = append(p.items, item)
-		case size <= medium:
-			return page{}, medium, nil
+		case size <= room.Medium:
+			return page{}, room.Medium, nil
 		default:
 			return page{}, max(size, pageBytes), nil
 		}
 	}
-	hold.resize(size)
+	hold.Resize(size)
 	return p, 0, nil
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/serve/netlimit"
+	"github.com/replkv/replkv/internal/serve/room"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -46,7 +47,7 @@ type Port struct {
 // Serve closes l. It returns nil once done is closed. budget is the memory that is left for the store.
 func (p *Port) Serve(l net.Listener, budget int64, done <-chan struct{}) error {
 	conns := max(8, min(int(budget/connectionBytes), p.Limits.Limit()*3/4)) // some are left for gRPC
-	shared := &limits{uploads: newRooms(RoomBytes(budget)), answers: newRooms(RoomBytes(budget)), polls: make(wait.Slots, conns*7/8)}
+	shared := &limits{uploads: newRoom(budget), answers: newRoom(budget), polls: make(wait.Slots, conns*7/8)}
 	links := listener{Listener: l, port: p, own: netlimit.New(l, conns), limits: shared}
 	serving, stop := context.WithCancelCause(context.Background())
 	srv := &http.Server{
@@ -122,7 +123,7 @@ func (e errorLog) Write(line []byte) (int, error) {
 
 // limits are shared by the connections of a Port.
 type limits struct {
-	uploads, answers *rooms
+	uploads, answers *room.Room
 	polls            wait.Slots // fewer than the connections, or else each new one would close that of another list that waits
 }
 
@@ -156,6 +157,9 @@ type link struct {
 	own    net.Conn     // as listener.own knows it
 	tcp    *net.TCPConn // nil for other networks
 	forget func()       // see Port.Track
+
+	uploader   room.Client
+	downloader room.Client
 }
 
 type linkKey struct{}
@@ -177,20 +181,6 @@ func (l *link) received() {
 	if l != nil {
 		netlimit.HTTPState(l, http.StateIdle)
 	}
-}
-
-func (l *link) forUpload() *hold {
-	if l == nil {
-		return nil
-	}
-	return &hold{rooms: l.uploads, evict: l.reset}
-}
-
-func (l *link) forAnswer() *hold {
-	if l == nil {
-		return nil
-	}
-	return &hold{rooms: l.answers, evict: l.reset}
 }
 
 // reset closes the connection, and drops what the kernel has not sent yet.

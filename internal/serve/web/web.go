@@ -25,6 +25,7 @@ import (
 	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/base/remote"
 	"github.com/replkv/replkv/internal/codec/wireerr"
+	"github.com/replkv/replkv/internal/serve/room"
 	"github.com/replkv/replkv/internal/serve/service"
 	"github.com/replkv/replkv/kv"
 )
@@ -60,7 +61,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c := &call{Handler: h, ctx: ctx, w: w, r: r, link: linkOf(ctx)}
 	switch err := c.serve(); err {
 	case nil:
-	case errNoRoom, errManyPolls, errLargeHead:
+	case room.ErrFull, errManyPolls, errLargeHead:
 		w.Header().Set("Connection", "close") // which frees its memory for others
 		fail(w, err)
 	default:

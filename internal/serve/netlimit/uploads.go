@@ -1,0 +1,94 @@
+package netlimit
+
+import (
+	"context"
+	"time"
+
+	"github.com/replkv/replkv/internal/serve/room"
+)
+
+// This file lets large requests wait in their clients. gRPC takes a whole request into memory before
+// any handler runs, so the client has to announce it in a call of its own. A client that stalls
+// loses only its room. Its bytes then fall under the limits of requests.go, like those of a client
+// that has not asked.
+
+const (
+	// uploadStall is for how long a client that holds room may send nothing while others wait.
+	uploadStall = 2 * time.Second
+	// uploadIdle is for how long it may do so otherwise.
+	uploadIdle = 10 * time.Second
+	// checkEvery is how often the progress of a transfer is checked.
+	checkEvery = 250 * time.Millisecond
+)
+
+// UploadState is what a client learns about the request that it has announced.
+type UploadState uint8
+
+const (
+	Waiting   UploadState = iota + 1 // there is no room yet
+	Granted                          // the client may send
+	Receiving                        // more bytes have arrived on its connection
+)
+
+// HoldUpload waits for room for a request of n bytes, and keeps it until ctx is done or the client
+// has stalled. It passes each change to report. Without a Listener, it grants the request at once.
+func HoldUpload(ctx context.Context, r *room.Room, n int, report func(UploadState) error) error {
+	call := callOf(ctx)
+	if call == nil || r == nil {
+		return report(Granted)
+	}
+	c := call.conn
+	hold := r.Hold(&c.uploader)
+	defer hold.Release()
+	if !hold.Resize(n) {
+		if err := report(Waiting); err != nil {
+			return err
+		}
+		if err := hold.Await(ctx, n); err != nil {
+			return err
+		}
+	}
+	granted := c.owner.now()
+	hold.Watch(checkEvery, func() {
+		if c.uploadStill(granted) >= uploadStall {
+			hold.Forfeit()
+		}
+	})
+	if err := report(Granted); err != nil {
+		return err
+	}
+	tick := time.NewTicker(checkEvery)
+	defer tick.Stop()
+	for seen := c.in.bytes.Load(); c.uploadStill(granted) < uploadIdle; {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return nil
+		}
+		if arrived := c.in.bytes.Load(); arrived-seen >= flowStep {
+			seen = arrived
+			if err := report(Receiving); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// uploadStill returns for how long the server has waited for the client in vain. While a handler
+// works on a large request, it is the client that waits.
+func (c *conn) uploadStill(since int64) time.Duration {
+	if c.largeRequests.Load() > 0 {
+		return 0
+	}
+	return c.in.still(c.owner, since)
+}
+
+// handleLarge records that a handler works on a large request, until done is called.
+func (c *conn) handleLarge() (done func()) {
+	c.largeRequests.Add(1)
+	return func() {
+		c.in.moved.Store(c.owner.now())
+		c.largeRequests.Add(-1)
+	}
+}

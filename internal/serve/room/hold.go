@@ -1,0 +1,212 @@
+package room
+
+import (
+	"context"
+	"time"
+)
+
+// Hold is one transfer's share of a Room. One goroutine at a time may enlarge it, and any may
+// release it. A nil *Hold has no limit.
+type Hold struct {
+	room     *Room
+	client   *Client
+	deadline time.Time // for all its waits together
+
+	// room.mu protects these.
+	lane  *lane // valid while bytes is not 0
+	bytes int
+	began time.Time   // of the transfer; zero before Watch
+	check *time.Timer // nil unless the hold is watched
+}
+
+// Hold returns an empty Hold for a transfer of c.
+func (r *Room) Hold(c *Client) *Hold { return &Hold{room: r, client: c} }
+
+// counted returns how much room n bytes need.
+func (r *Room) counted(n int) int {
+	if n <= Small {
+		return 0
+	}
+	return min(n, r.cfg.Bytes)
+}
+
+// Resize changes the hold to n bytes, if that needs no waiting.
+func (h *Hold) Resize(n int) bool {
+	if h == nil {
+		return true
+	}
+	h.room.mu.Lock()
+	defer h.room.mu.Unlock()
+	return h.resizeLocked(h.room.counted(n))
+}
+
+// Cover is like Resize, but gives nothing back.
+func (h *Hold) Cover(n int) bool {
+	if h == nil || n <= Small {
+		return true
+	}
+	h.room.mu.Lock()
+	defer h.room.mu.Unlock()
+	return h.resizeLocked(max(h.bytes, h.room.counted(n)))
+}
+
+func (h *Hold) resizeLocked(n int) bool {
+	if n == h.bytes {
+		return true
+	}
+	r, to := h.room, h.lane
+	hadTurn := h.bytes > 0 && (h.lane != &r.medium || n <= Medium)
+	if !hadTurn {
+		to = r.vacantLocked(h.client, n)
+	} else if n-h.bytes > to.free {
+		return false
+	}
+	if to == nil {
+		return false
+	}
+	h.setLocked(to, n)
+	r.admitLocked(h.client)
+	return true
+}
+
+// setLocked makes the hold n bytes of a lane.
+func (h *Hold) setLocked(to *lane, n int) {
+	if h.bytes > 0 {
+		h.lane.free += h.bytes
+	}
+	to.free -= n
+	h.client.bytes += n - h.bytes
+	h.lane = to
+	h.bytes = n
+}
+
+// Await changes the hold to n bytes. It has none while it waits.
+func (h *Hold) Await(ctx context.Context, n int) error {
+	if h.Resize(n) {
+		return nil
+	}
+	h.Release()
+	r := h.room
+	var late <-chan time.Time
+	if r.cfg.MaxWait > 0 {
+		if h.deadline.IsZero() {
+			h.deadline = time.Now().Add(r.cfg.MaxWait)
+		}
+		late = time.After(time.Until(h.deadline))
+	}
+	r.mu.Lock()
+	w := r.enqueueLocked(h, r.counted(n))
+	r.mu.Unlock()
+	err := ErrFull
+	select {
+	case err := <-w.done:
+		return err
+	case <-late:
+	case <-ctx.Done():
+		err = context.Cause(ctx)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.refuseLocked(w, err)
+	return <-w.done
+}
+
+// Fill calls read until that needs no more room. read must drop an answer that does not fit.
+func (h *Hold) Fill(ctx context.Context, read func() (need int, _ error)) error {
+	for {
+		need, err := read()
+		if need == 0 {
+			return err
+		}
+		if err := h.Await(ctx, need); err != nil {
+			return err
+		}
+	}
+}
+
+// Watch says that the transfer now depends on the client. Until Rest or Release, it calls wanted
+// after each period that ends while others wait for the hold's room. wanted should call Forfeit if
+// the client has stalled. A further call of Watch begins a new period.
+func (h *Hold) Watch(period time.Duration, wanted func()) {
+	if h == nil {
+		return
+	}
+	r := h.room
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if h.bytes == 0 {
+		return
+	}
+	if h.began.IsZero() {
+		h.began = time.Now()
+	}
+	if h.check != nil {
+		h.check.Reset(period)
+		return
+	}
+	h.check = time.AfterFunc(period, func() {
+		if h.recheck(period) {
+			wanted()
+		}
+	})
+}
+
+// recheck begins the next period, and reports whether others wait for the hold's room.
+func (h *Hold) recheck(period time.Duration) bool {
+	h.room.mu.Lock()
+	defer h.room.mu.Unlock()
+	if h.check == nil {
+		return false
+	}
+	h.check.Reset(period)
+	return h.room.wantedLocked(h)
+}
+
+// Rest says that the client has done its part. The hold keeps its room.
+func (h *Hold) Rest() {
+	if h == nil {
+		return
+	}
+	h.room.mu.Lock()
+	defer h.room.mu.Unlock()
+	h.restLocked()
+}
+
+// restLocked records how fast the client was.
+func (h *Hold) restLocked() {
+	if h.check == nil {
+		return
+	}
+	h.check.Stop()
+	h.check = nil
+	h.client.pace = slow
+	if time.Since(h.began) <= fastTransfer {
+		h.client.pace = fast
+	}
+	h.began = time.Time{}
+}
+
+// Release gives the room back.
+func (h *Hold) Release() {
+	if h == nil {
+		return
+	}
+	h.room.mu.Lock()
+	defer h.room.mu.Unlock()
+	h.restLocked()
+	h.resizeLocked(0)
+}
+
+// Forfeit is like Release, for a client that has stalled.
+func (h *Hold) Forfeit() {
+	r := h.room
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if h.check == nil { // the client has just finished
+		return
+	}
+	h.restLocked()
+	h.setLocked(h.lane, 0)
+	r.admitNewestLocked(h.lane)
+	r.admitLocked(h.client)
+}

@@ -1,0 +1,239 @@
+// Package room is the semaphore that limits the memory of large values on their way from and to
+// remote clients, over HTTP and over gRPC. Room is a number of bytes, and a Hold is one transfer's
+// share of them.
+//
+// An upload waits for room before its bytes are read. The size of an answer is known only after the
+// read, so an answer that finds no room is dropped, and read again once there is some.
+//
+// Transfers wait in the order of their arrival, in one of two lanes. Medium values have their own
+// lane, so that they wait for no large ones. A crowd of slow clients can fill both lanes for
+// seconds, so a third lane is kept for the clients whose last transfer was fast. A client without
+// such a record may try that lane, if no other has just done so. Otherwise a crowd of new clients
+// would fill it too.
+//
+// One client's transfers take at most half as much as the lane for large values, including those
+// that wait for a lane. Its further ones wait for these. So a slow client with many transfers cannot
+// hold up the others.
+package room
+
+import (
+	"container/list"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/replkv/replkv/kv"
+)
+
+const (
+	// Small is the most bytes that need no room. A connection takes more than that in any case.
+	Small = 16 << 10
+	// Medium is the most bytes that use the lane for medium values.
+	Medium = 256 << 10
+	// fastTransfer is the longest time for which a fast client holds room.
+	fastTransfer = 250 * time.Millisecond
+	// trialEvery is the least time between two clients that try the express lane.
+	trialEvery = 50 * time.Millisecond
+)
+
+// ErrFull ends a wait that exceeds a limit in Config.
+var ErrFull = fmt.Errorf("%w: too many large values are being transferred", kv.ErrOverloaded)
+
+// Config describes a Room.
+type Config struct {
+	// Bytes is the size of the lane for large values. A larger transfer counts as that size. The lane
+	// for medium values has half as much, and the express lane about a quarter.
+	Bytes int
+	// MaxWaiting limits the transfers that wait for each lane, and MaxWait the time for which a Hold
+	// waits in all. 0 means no limit.
+	MaxWaiting int
+	MaxWait    time.Duration
+}
+
+// Room is the memory for uploads, or for answers.
+type Room struct {
+	cfg Config
+
+	mu      sync.Mutex // protects the fields below, and those of each Hold and Client
+	medium  lane
+	large   lane
+	express lane
+	tried   time.Time // when a client without a record last got the express lane
+}
+
+type lane struct {
+	size    int
+	free    int
+	waiting list.List // of *waiter, the oldest first
+}
+
+// A waiter first waits for its client's share, and then for its home lane. That of a fast client
+// waits for the express lane too.
+type waiter struct {
+	hold  *Hold
+	bytes int
+	home  *lane
+	done  chan error // gets nil once the hold has the bytes
+
+	// These are nil unless the waiter is in that list.
+	inClient  *list.Element
+	inHome    *list.Element
+	inExpress *list.Element
+}
+
+// Client is what a Room remembers of a connection. The zero value is ready for use.
+type Client struct {
+	pace    pace      // of its last transfer
+	bytes   int       // that it holds, or that wait for a lane
+	waiting list.List // of *waiter, for which its share is too small
+}
+
+type pace uint8
+
+const (
+	unknown pace = iota
+	fast
+	slow
+)
+
+// New returns an empty Room.
+func New(cfg Config) *Room {
+	express := min(max(cfg.Bytes/4, 3<<20), cfg.Bytes/2, 16<<20)
+	return &Room{
+		cfg:     cfg,
+		medium:  lane{size: cfg.Bytes / 2, free: cfg.Bytes / 2},
+		large:   lane{size: cfg.Bytes, free: cfg.Bytes},
+		express: lane{size: express, free: express},
+	}
+}
+
+// home returns the lane for a transfer of n bytes.
+func (r *Room) home(n int) *lane {
+	if n <= Medium {
+		return &r.medium
+	}
+	return &r.large
+}
+
+// vacantLocked returns a lane in which c gets n bytes without overtaking anybody, or nil.
+func (r *Room) vacantLocked(c *Client, n int) *lane {
+	if c.waiting.Len() > 0 || !r.withinShareLocked(c, n) {
+		return nil
+	}
+	if home := r.home(n); home.admits(n) {
+		return home
+	}
+	switch {
+	case c.pace == fast && r.express.admits(n):
+	case c.pace == unknown && r.express.admits(n+r.express.size/4) && time.Since(r.tried) >= trialEvery:
+		r.tried = time.Now()
+	default:
+		return nil
+	}
+	return &r.express
+}
+
+func (r *Room) withinShareLocked(c *Client, n int) bool {
+	return c.bytes == 0 || c.bytes+n <= r.cfg.Bytes/2
+}
+
+func (l *lane) admits(n int) bool { return n <= l.free && l.waiting.Len() == 0 }
+
+// wantedLocked reports whether a transfer waits that could use the room of h.
+func (r *Room) wantedLocked(h *Hold) bool {
+	waiting := h.lane.waiting.Len()
+	if h.lane == &r.express {
+		waiting = r.medium.waiting.Len() + r.large.waiting.Len()
+	}
+	return waiting+h.client.waiting.Len() > 0
+}
+
+// enqueueLocked makes h wait for n bytes.
+func (r *Room) enqueueLocked(h *Hold, n int) *waiter {
+	w := &waiter{
+		hold:  h,
+		bytes: n,
+		home:  r.home(n),
+		done:  make(chan error, 1),
+	}
+	w.inClient = h.client.waiting.PushBack(w)
+	r.admitLocked(h.client)
+	if r.cfg.MaxWaiting > 0 && w.home.waiting.Len() > r.cfg.MaxWaiting {
+		r.refuseLocked(w.home.waiting.Front().Value.(*waiter), ErrFull)
+	}
+	return w
+}
+
+// admitLocked passes free room on to the oldest waiters, after something has changed for c.
+func (r *Room) admitLocked(c *Client) {
+	for c.waiting.Len() > 0 {
+		w := c.waiting.Front().Value.(*waiter)
+		if !r.withinShareLocked(c, w.bytes) {
+			break
+		}
+		r.dequeueLocked(w)
+		c.bytes += w.bytes
+		w.inHome = w.home.waiting.PushBack(w)
+		if c.pace == fast && w.bytes <= r.express.size {
+			w.inExpress = r.express.waiting.PushBack(w)
+		}
+	}
+	for admitted := true; admitted; {
+		admitted = false
+		for _, l := range [...]*lane{&r.medium, &r.large, &r.express} {
+			admitted = r.grantLocked(l, l.waiting.Front()) || admitted
+		}
+	}
+}
+
+// admitNewestLocked passes the room of a stalled client on to the newest waiters. The older ones
+// have probably arrived with that client, and would stall in turn.
+func (r *Room) admitNewestLocked(l *lane) {
+	for {
+		newest := l.waiting.Back()
+		if newest == nil || newest.Value.(*waiter).hold.client.pace == slow || !r.grantLocked(l, newest) {
+			return
+		}
+	}
+}
+
+// grantLocked gives room in l to the waiter in e, which may be nil. It returns false if there is too little.
+func (r *Room) grantLocked(l *lane, e *list.Element) bool {
+	if e == nil {
+		return false
+	}
+	w := e.Value.(*waiter)
+	if w.bytes > l.free {
+		return false
+	}
+	r.dequeueLocked(w)
+	w.hold.setLocked(l, w.bytes)
+	w.done <- nil
+	return true
+}
+
+// refuseLocked ends a wait with an error, unless the wait has ended.
+func (r *Room) refuseLocked(w *waiter, err error) {
+	if w.inClient == nil && w.inHome == nil {
+		return
+	}
+	r.dequeueLocked(w)
+	w.done <- err
+	r.admitLocked(w.hold.client) // smaller transfers may have waited behind this one
+}
+
+// dequeueLocked removes w from all lists.
+func (r *Room) dequeueLocked(w *waiter) {
+	c := w.hold.client
+	if w.inClient != nil {
+		c.waiting.Remove(w.inClient)
+	}
+	if w.inHome != nil {
+		w.home.waiting.Remove(w.inHome)
+		c.bytes -= w.bytes
+	}
+	if w.inExpress != nil {
+		r.express.waiting.Remove(w.inExpress)
+	}
+	w.inClient, w.inHome, w.inExpress = nil, nil, nil
+}

@@ -1,0 +1,207 @@
+package service
+
+import (
+	"context"
+	"iter"
+
+	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/session"
+	"github.com/replkv/replkv/internal/serve/netlimit"
+	"github.com/replkv/replkv/internal/serve/room"
+	"github.com/replkv/replkv/kv"
+)
+
+// NewAnswers returns the room for the large answers of a member with this budget of memory. At its
+// largest, it stays below the size of the unread responses at which a listener closes connections.
+func NewAnswers(budget int64) *room.Room {
+	return room.New(room.Config{Bytes: int(min(max(budget/8, 4<<20), 104<<20))})
+}
+
+// withRoom is a Backend whose reads return a large value only once the call's next message has room
+// for it. Without room, they drop the value, wait, and read it again. withRoom lies below the checks
+// of rights and the audit log, so those see each call once.
+type withRoom struct {
+	Backend
+	answers *room.Room
+}
+
+func itemBytes(item *kv.Item) int { return len(item.Key) + len(item.Value) }
+
+// reread returns the options for repeating a read at revision rev, which may be 0. The first read has
+// waited for the state that it needs, and the state does not go back. So the leader need not be asked
+// again, and no room is held while there is none.
+func reread(rev kv.Revision) []kv.ReadOption {
+	if rev == 0 {
+		return []kv.ReadOption{kv.Local()}
+	}
+	return []kv.ReadOption{kv.Local(), kv.AtRevision(rev)}
+}
+
+func revisionOf[O kv.GetOption](opts []O) kv.Revision {
+	var o kv.ReadOptions
+	for _, opt := range opts {
+		opt.ApplyGet(&o)
+	}
+	return o.Revision
+}
+
+func (b withRoom) Get(ctx context.Context, key string, opts ...kv.GetOption) (kv.Item, error) {
+	for {
+		item, err := b.Backend.Get(ctx, key, opts...)
+		n := itemBytes(&item)
+		if n <= netlimit.SmallAnswer {
+			return item, err
+		}
+		answers := netlimit.AnswersOf(ctx, b.answers)
+		if answers.Fits(n) {
+			return item, err
+		}
+		if err := answers.Await(ctx, n); err != nil {
+			return kv.Item{}, err
+		}
+		again := reread(revisionOf(opts))
+		opts = nil
+		for _, opt := range again {
+			opts = append(opts, opt)
+		}
+	}
+}
+
+// ReadMany waits only for its first key. At a later one without room, it ends early, so that small
+// values do not wait.
+func (b withRoom) ReadMany(ctx context.Context, keys []string, fn func(kv.Item, error) bool, opts ...kv.ReadOption) error {
+	answers := netlimit.AnswersOf(ctx, b.answers)
+	for {
+		var size, need int
+		err := b.Backend.ReadMany(ctx, keys, func(item kv.Item, err error) bool {
+			first := size == 0
+			size += itemBytes(&item) + itemFraming
+			if first && !answers.Fits(size) {
+				need = size
+				return false
+			}
+			return (first || answers.Fits(min(size, getManyBytes))) && fn(item, err)
+		}, opts...)
+		if err != nil || need == 0 {
+			return err
+		}
+		if err := answers.Await(ctx, need); err != nil {
+			return err
+		}
+		opts = reread(revisionOf(opts))
+	}
+}
+
+// itemFraming is about how many bytes an item takes in a message, besides its key and its value.
+const itemFraming = 32
+
+// Scan needs the option ReadAt, and a loop that sends each large item at once. It leaves the
+// backend's loop for each wait, because that loop keeps its latest values in memory.
+func (b withRoom) Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) iter.Seq2[kv.Item, error] {
+	answers := netlimit.AnswersOf(ctx, b.answers)
+	if !answers.Limited() {
+		return b.Backend.Scan(ctx, r, opts...)
+	}
+	return func(yield func(kv.Item, error) bool) {
+		rest := scanRest{keys: r, answers: answers}
+		for _, opt := range opts {
+			opt.ApplyScan(&rest.opts)
+		}
+		for items := b.Backend.Scan(ctx, r, opts...); ; items = b.Backend.Scan(ctx, rest.keys, rest.options()...) {
+			need, more := rest.yield(items, yield)
+			if !more {
+				return
+			}
+			err := answers.AwaitWritten(ctx)
+			if err == nil {
+				err = answers.Await(ctx, need)
+			}
+			if err != nil {
+				yield(kv.Item{}, err)
+				return
+			}
+		}
+	}
+}
+
+// scanRest is what is left of a Scan.
+type scanRest struct {
+	keys    kv.Range
+	opts    kv.ScanOptions
+	answers netlimit.Answers
+}
+
+// yield passes items on until the Scan has to wait. That is before an item without room, whose size
+// it returns, and after an item that the client will need some time to read.
+func (s *scanRest) yield(items iter.Seq2[kv.Item, error], yield func(kv.Item, error) bool) (need int, more bool) {
+	var last string
+	for item, err := range items {
+		n := itemBytes(&item)
+		if !s.answers.Fits(n) {
+			need, more = n, true
+			break
+		}
+		if !yield(item, err) || err != nil || s.opts.Limit == 1 {
+			return 0, false
+		}
+		s.opts.Limit = max(0, s.opts.Limit-1)
+		last = item.Key
+		if n > room.Medium {
+			more = true
+			break
+		}
+	}
+	switch {
+	case last == "" || !more:
+	case s.opts.Reverse:
+		s.keys = s.keys.Before(last)
+	default:
+		s.keys = s.keys.After(last)
+	}
+	return need, more
+}
+
+func (s *scanRest) options() []kv.ScanOption {
+	opts := []kv.ScanOption{kv.Limit(s.opts.Limit)}
+	for _, opt := range reread(*s.opts.ReadAt) {
+		opts = append(opts, opt)
+	}
+	if s.opts.Reverse {
+		opts = append(opts, kv.Reverse())
+	}
+	if s.opts.KeysOnly {
+		opts = append(opts, kv.KeysOnly())
+	}
+	return opts
+}
+
+// Write repeats a transaction that only reads, until its result has room.
+func (b withRoom) Write(ctx context.Context, batch *session.RemoteBatch) ([]session.RemoteResult, error) {
+	for {
+		results, err := b.Backend.Write(ctx, batch)
+		w := &batch.Writes[0]
+		if err != nil || !batch.Single() || w.Kind != command.Txn || !w.Txn.ReadOnly() {
+			return results, err
+		}
+		answers, n := netlimit.AnswersOf(ctx, b.answers), resultBytes(&results[0].Txn)
+		if answers.Fits(n) {
+			return results, nil
+		}
+		if err := answers.Await(ctx, n); err != nil {
+			return nil, &kv.Error{Op: w.Name(), Outcome: kv.OutcomeNotDone, Err: err}
+		}
+	}
+}
+
+func resultBytes(res *kv.TxnResult) (n int) {
+	for i := range res.Results {
+		step := &res.Results[i]
+		for j := range step.Items {
+			n += itemBytes(&step.Items[j])
+		}
+		if step.Txn != nil {
+			n += resultBytes(step.Txn)
+		}
+	}
+	return n
+}
