@@ -1,6 +1,8 @@
 package store
 
 import (
+	"math"
+
 	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/index"
@@ -13,33 +15,35 @@ import (
 // cachedStore reads a store's live engine.
 type cachedStore struct{ s *Store }
 
-// Get is like Store.Get.
-func (c cachedStore) Get(key string, rev kv.Revision) (item kv.Item, ok bool, err error) {
-	if rev == 0 {
-		return c.s.GetCached(key)
-	}
+// Get is like Store.Get. It copies no value above maxValue bytes.
+func (c cachedStore) Get(key string, rev kv.Revision, maxValue int) (item kv.Item, ok bool, err error) {
 	e, err := c.s.engine()
-	if err != nil {
+	switch {
+	case err != nil && rev == 0:
+		return item, true, err
+	case err != nil:
 		return item, false, nil
+	case rev == 0:
+		return e.index.GetCached(key, math.MaxUint64, maxValue)
 	}
-	return e.index.GetCachedAt(key, rev)
+	return e.index.GetCachedAt(key, rev, maxValue)
 }
 
-// Scan is like Store.Scan.
-func (c cachedStore) Scan(r kv.Range, p Page) (_ index.Found, ok bool) {
+// Scan is like Store.Scan. It copies no value above maxValue bytes.
+func (c cachedStore) Scan(r kv.Range, p Page, maxValue int) (_ index.Found, ok bool) {
 	e, err := c.s.engine()
 	if err != nil {
 		return index.Found{}, false
 	}
-	return e.scanCached(r, p)
+	return e.scanCached(r, p, maxValue)
 }
 
 // scanCached trusts no range of a damaged state. Scrub drops them before it clears the damage.
-func (e *database) scanCached(r kv.Range, p Page) (_ index.Found, ok bool) {
+func (e *database) scanCached(r kv.Range, p Page, maxValue int) (_ index.Found, ok bool) {
 	if e.damage.Load() != nil || e.refusal.Load() != nil || e.HasFailed() {
 		return index.Found{}, false
 	}
-	return e.index.ScanCached(r, index.Page(p))
+	return e.index.ScanCached(r, index.Page(p), maxValue)
 }
 
 // cachedReads gives replkv itself access to the methods of cachedView.
@@ -73,5 +77,5 @@ func (v *cachedView) Scan(r kv.Range, p Page) (_ index.Found, ok bool) {
 		return index.Found{}, false
 	}
 	p.Revision = v.rev
-	return v.e.scanCached(r, p)
+	return v.e.scanCached(r, p, math.MaxInt)
 }

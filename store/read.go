@@ -33,18 +33,6 @@ func (s *Store) Get(key string, rev kv.Revision) (kv.Item, error) {
 	return item, errors.Join(err, v.Close())
 }
 
-// GetCached is like Get at the newest revision, but never reads from the disk. ok is false if the
-// answer is not in memory.
-//
-// Deprecated: only replkv itself needs it.
-func (s *Store) GetCached(key string) (item kv.Item, ok bool, err error) {
-	e, err := s.engine()
-	if err != nil {
-		return item, true, err
-	}
-	return e.index.GetCached(key, math.MaxUint64)
-}
-
 // Check returns an error if the state cannot be read at revision rev.
 func (s *State) Check(rev kv.Revision) error {
 	switch {

@@ -79,6 +79,7 @@ func withSmallPort(t *testing.T, grpcLimit int, test func(c *caller)) {
 	})
 }
 
+// The caller has been fast so far, but a new connection must wait until the stalled ones are closed.
 func TestStalledClientsDelayOthersOnce(t *testing.T) {
 	for name, request := range map[string]string{
 		"readers": reading,
@@ -101,6 +102,12 @@ func TestStalledClientsDelayOthersOnce(t *testing.T) {
 				if took := time.Since(began); took > 100*time.Millisecond {
 					c.t.Errorf("small requests have taken %v", took)
 				}
+				c.want(200, "", "PUT /v1/keys/large", large)
+				c.want(200, large, "GET /v1/keys/large", "")
+				if took := time.Since(began); took > 100*time.Millisecond {
+					c.t.Errorf("a fast client's large requests have taken %v", took)
+				}
+				c.client.CloseIdleConnections()
 				c.want(200, "", "PUT /v1/keys/large", large)
 				c.want(200, large, "GET /v1/keys/large", "")
 				if took := time.Since(began); took < time.Second || took > 3*time.Second {

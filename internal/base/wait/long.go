@@ -29,6 +29,14 @@ func (s Slots) take(ctx, limit context.Context) bool {
 	return false
 }
 
+// Take takes a slot. It returns the cause if a context is done first.
+func (s Slots) Take(ctx, limit context.Context) error {
+	if !s.take(ctx, limit) {
+		return cause(ctx, limit)
+	}
+	return nil
+}
+
 func (s Slots) release() {
 	if s != nil {
 		<-s

@@ -24,7 +24,7 @@ import (
 // Config configures a Reader.
 type Config struct {
 	ElectionTimeout time.Duration
-	RemoteReads     int // how many reads of remote clients may take values from the disk at a time
+	RemoteReads     int // how many reads of remote clients may hold a remote.Slot
 
 	Calls   *call.Calls
 	Dir     *datadir.Dir

@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 
+	"github.com/replkv/replkv/internal/base/remote"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/internal/serve/netlimit"
@@ -46,8 +47,10 @@ func revisionOf[O kv.GetOption](opts []O) kv.Revision {
 }
 
 func (b withRoom) Get(ctx context.Context, key string, opts ...kv.GetOption) (kv.Item, error) {
-	for {
-		item, err := b.Backend.Get(ctx, key, opts...)
+	slot := remote.WithSlot(ctx)
+	defer slot.Release()
+	for reading := context.Context(slot); ; reading = ctx { // a second read has room, and so needs no slot
+		item, err := b.Backend.Get(reading, key, opts...)
 		n := itemBytes(&item)
 		if n <= netlimit.SmallAnswer {
 			return item, err
@@ -56,6 +59,7 @@ func (b withRoom) Get(ctx context.Context, key string, opts ...kv.GetOption) (kv
 		if answers.Fits(n) {
 			return item, err
 		}
+		slot.Release()
 		if err := answers.Await(ctx, n); err != nil {
 			return kv.Item{}, err
 		}
@@ -71,9 +75,11 @@ func (b withRoom) Get(ctx context.Context, key string, opts ...kv.GetOption) (kv
 // values do not wait.
 func (b withRoom) ReadMany(ctx context.Context, keys []string, fn func(kv.Item, error) bool, opts ...kv.ReadOption) error {
 	answers := netlimit.AnswersOf(ctx, b.answers)
-	for {
+	slot := remote.WithSlot(ctx)
+	for reading := context.Context(slot); ; reading = ctx {
 		var size, need int
-		err := b.Backend.ReadMany(ctx, keys, func(item kv.Item, err error) bool {
+		err := b.Backend.ReadMany(reading, keys, func(item kv.Item, err error) bool {
+			defer slot.Release()
 			first := size == 0
 			size += itemBytes(&item) + itemFraming
 			if first && !answers.Fits(size) {
@@ -82,6 +88,7 @@ func (b withRoom) ReadMany(ctx context.Context, keys []string, fn func(kv.Item, 
 			}
 			return (first || answers.Fits(min(size, getManyBytes))) && fn(item, err)
 		}, opts...)
+		slot.Release()
 		if err != nil || need == 0 {
 			return err
 		}
@@ -103,11 +110,11 @@ func (b withRoom) Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) i
 		return b.Backend.Scan(ctx, r, opts...)
 	}
 	return func(yield func(kv.Item, error) bool) {
-		rest := scanRest{keys: r, answers: answers}
+		rest := scanRest{keys: r, answers: answers, slot: remote.WithSlot(ctx)}
 		for _, opt := range opts {
 			opt.ApplyScan(&rest.opts)
 		}
-		for items := b.Backend.Scan(ctx, r, opts...); ; items = b.Backend.Scan(ctx, rest.keys, rest.options()...) {
+		for items := b.Backend.Scan(rest.slot, r, opts...); ; items = b.Backend.Scan(rest.slot, rest.keys, rest.options()...) {
 			need, more := rest.yield(items, yield)
 			if !more {
 				return
@@ -129,11 +136,13 @@ type scanRest struct {
 	keys    kv.Range
 	opts    kv.ScanOptions
 	answers netlimit.Answers
+	slot    *remote.Slot
 }
 
 // yield passes items on until the Scan has to wait. That is before an item without room, whose size
 // it returns, and after an item that the client will need some time to read.
 func (s *scanRest) yield(items iter.Seq2[kv.Item, error], yield func(kv.Item, error) bool) (need int, more bool) {
+	defer s.slot.Release()
 	var last string
 	for item, err := range items {
 		n := itemBytes(&item)
@@ -141,6 +150,7 @@ func (s *scanRest) yield(items iter.Seq2[kv.Item, error], yield func(kv.Item, er
 			need, more = n, true
 			break
 		}
+		s.slot.Release() // yield may wait for the client
 		if !yield(item, err) || err != nil || s.opts.Limit == 1 {
 			return 0, false
 		}

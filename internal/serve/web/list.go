@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/replkv/replkv/internal/base/audit"
+	"github.com/replkv/replkv/internal/base/remote"
 	"github.com/replkv/replkv/internal/serve/room"
 	"github.com/replkv/replkv/kv"
 )
@@ -52,7 +53,9 @@ func (c *call) scan(from cursor, hold *room.Hold) (p page, need int, _ error) {
 		opts = append(opts, kv.AtRevision(from.revision))
 	}
 	size := 0
-	for item, err := range c.Store.Scan(c.ctx, from.keys(), opts...) {
+	slot := remote.WithSlot(c.ctx)
+	defer slot.Release()
+	for item, err := range c.Store.Scan(slot, from.keys(), opts...) {
 		if err != nil {
 			return page{}, 0, err
 		}
@@ -64,6 +67,7 @@ func (c *call) scan(from cursor, hold *room.Hold) (p page, need int, _ error) {
 		size = grown
 		switch {
 		case hold.Cover(size):
+			slot.Release()
 			p.items = append(p.items, item)
 		case size <= room.Medium:
 			return page{}, room.Medium, nil

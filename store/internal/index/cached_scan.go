@@ -30,8 +30,8 @@ type Found struct {
 const mostIdleSteps = 64
 
 // ScanCached returns a page of r without reading from the disk. ok is false if the answer is not in
-// memory, or the revision is outside the history. The caller owns the items.
-func (x *Index) ScanCached(r kv.Range, p Page) (_ Found, ok bool) {
+// memory, has a value above maxValue bytes, or the revision is outside the history. The caller owns the items.
+func (x *Index) ScanCached(r kv.Range, p Page, maxValue int) (_ Found, ok bool) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	p.Revision = cmp.Or(p.Revision, x.mu.state.Revision)
@@ -39,7 +39,7 @@ func (x *Index) ScanCached(r kv.Range, p Page) (_ Found, ok bool) {
 		return Found{}, false
 	}
 	if key, single := r.Single(); single {
-		item, ok, err := x.getCachedLocked(key, uint64(p.Revision), p.KeysOnly)
+		item, ok, err := x.getCachedLocked(key, uint64(p.Revision), p.KeysOnly, maxValue)
 		if ok && err == nil {
 			return Found{Items: []kv.Item{item}, Revision: p.Revision}, true
 		}
@@ -48,7 +48,7 @@ func (x *Index) ScanCached(r kv.Range, p Page) (_ Found, ok bool) {
 		}
 	}
 	// Nothing is copied until the whole page is known to be there.
-	refs, more, ok := x.mu.collect(make([]reference, 0, 128), row.SpanOf(r.Bounds()), p)
+	refs, more, ok := x.mu.collect(make([]reference, 0, 128), row.SpanOf(r.Bounds()), p, maxValue)
 	if !ok {
 		return Found{}, false
 	}
@@ -56,7 +56,7 @@ func (x *Index) ScanCached(r kv.Range, p Page) (_ Found, ok bool) {
 }
 
 // collect appends the records of a page to the empty slice refs.
-func (m *memory) collect(refs []reference, rest row.Span, p Page) (_ []reference, more, ok bool) {
+func (m *memory) collect(refs []reference, rest row.Span, p Page, maxValue int) (_ []reference, more, ok bool) {
 	rev := uint64(p.Revision)
 	var size, idleSteps int
 	full := false
@@ -86,7 +86,11 @@ func (m *memory) collect(refs []reference, rest row.Span, p Page) (_ []reference
 			refs = append(refs, ref)
 			size += len(r.key())
 			if !p.KeysOnly {
-				size += len(r.value())
+				n := len(r.value())
+				if n > maxValue {
+					return nil, false, false
+				}
+				size += n
 			}
 			full = len(refs) == p.Limit || (p.MaxBytes > 0 && size >= p.MaxBytes)
 		}

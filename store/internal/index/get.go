@@ -8,25 +8,25 @@ import (
 )
 
 // GetCached returns the item stored under key at revision rev, which may be in the future, without
-// reading from the disk. ok is false if the answer is not in memory. The index must still have the
-// history after rev.
-func (x *Index) GetCached(key string, rev uint64) (item kv.Item, ok bool, err error) {
+// reading from the disk. ok is false if the answer is not in memory, or its value has more than
+// maxValue bytes. The index must still have the history after rev.
+func (x *Index) GetCached(key string, rev uint64, maxValue int) (item kv.Item, ok bool, err error) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	return x.getCachedLocked(key, rev, false)
+	return x.getCachedLocked(key, rev, false, maxValue)
 }
 
 // GetCachedAt is like GetCached, but ok is also false if rev is outside the history.
-func (x *Index) GetCachedAt(key string, rev kv.Revision) (item kv.Item, ok bool, err error) {
+func (x *Index) GetCachedAt(key string, rev kv.Revision, maxValue int) (item kv.Item, ok bool, err error) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	if !x.mu.state.has(rev) {
 		return item, false, nil
 	}
-	return x.getCachedLocked(key, uint64(rev), false)
+	return x.getCachedLocked(key, uint64(rev), false, maxValue)
 }
 
-func (x *Index) getCachedLocked(key string, rev uint64, keyOnly bool) (item kv.Item, ok bool, err error) {
+func (x *Index) getCachedLocked(key string, rev uint64, keyOnly bool, maxValue int) (item kv.Item, ok bool, err error) {
 	r := x.mu.find([]byte(key))
 	switch {
 	case r == nil && x.absentLocked([]byte(key)):
@@ -38,7 +38,7 @@ func (x *Index) getCachedLocked(key string, rev uint64, keyOnly bool) (item kv.I
 	if keyOnly && v.Live() {
 		return v.Item(key), true, nil
 	}
-	if value := r.value(); value != nil {
+	if value := r.value(); value != nil && len(value) <= maxValue {
 		item = v.Item(key)
 		item.Value = row.Clone(value)
 		return item, true, nil

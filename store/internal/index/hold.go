@@ -1,6 +1,7 @@
 package index
 
 import (
+	"math"
 	"sync"
 	"sync/atomic"
 
@@ -77,7 +78,7 @@ func (x *Index) ReadHeld(h *Hold, fn func(Source) error) error {
 // h has a Pebble snapshot, because garbage collection may then have removed a key from the index
 // that the snapshot still has.
 func (x *Index) GetHeld(h *Hold, key string, rev uint64) (item kv.Item, ok bool, err error) {
-	item, ok, err = x.GetCached(key, rev)
+	item, ok, err = x.GetCached(key, rev, math.MaxInt)
 	return item, ok && h.pinned.Load() == nil, err
 }
 
