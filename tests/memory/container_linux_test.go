@@ -28,9 +28,10 @@ exec "$@"`
 // container is a member's process.
 type container struct {
 	*process.Process
-	t     *testing.T
-	limit int64
-	peak  atomic.Int64 // of its anonymous memory, which the kernel cannot reclaim
+	t      *testing.T
+	limit  int64
+	budget int64        // what the member must take for its part of the limit
+	peak   atomic.Int64 // of its anonymous memory, which the kernel cannot reclaim
 }
 
 func start(t *testing.T, limit int64, dir string, env ...string) *container {
@@ -45,7 +46,7 @@ func start(t *testing.T, limit int64, dir string, env ...string) *container {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { p.Kill() })
-	c := &container{Process: p, t: t, limit: limit}
+	c := &container{Process: p, t: t, limit: limit, budget: limit / 2}
 	go func() {
 		for ; ; time.Sleep(10 * time.Millisecond) {
 			status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", cmd.Process.Pid))
@@ -81,7 +82,7 @@ func fits(t *testing.T, after string, members ...*container) {
 		if peaks = append(peaks, c.peak.Load()/mib); c.peak.Load() > c.limit || c.peak.Load() == 0 {
 			t.Errorf("after %s, a member has taken %d MiB of %d", after, c.peak.Load()/mib, c.limit/mib)
 		}
-		if budget := fmt.Sprint("memory_budget_bytes=", c.limit/2); !strings.Contains(c.Log.String(), budget) {
+		if budget := fmt.Sprint("memory_budget_bytes=", c.budget); !strings.Contains(c.Log.String(), budget) {
 			t.Errorf("a member has not logged %s:\n%s", budget, &c.Log)
 		}
 	}

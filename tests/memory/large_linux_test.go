@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -45,6 +46,10 @@ func callLarge(ctx context.Context, stores []kv.KV, kind string) error {
 				}
 				use(item)
 			}
+		case "Watch":
+			for _, err := range s.Watch(ctx, kv.Key("large/000"), kv.AfterRevision(1)) {
+				return err
+			}
 		}
 		return err
 	}
@@ -66,18 +71,33 @@ func callLarge(ctx context.Context, stores []kv.KV, kind string) error {
 type largeMember struct {
 	*container
 	config client.Config
+	all    []*container // the members of its cluster
 }
 
-func startLarge(t *testing.T, limit int64, env ...string) *largeMember {
+// startLarge starts a cluster of n members, and returns a follower if there is one.
+func startLarge(t *testing.T, n int, limit int64, env ...string) *largeMember {
 	t.Helper()
-	addr, err := process.ReserveAddr()
-	if err != nil {
-		t.Fatal(err)
+	var addrs, peers []string
+	for i := range n {
+		addr, err := process.ReserveAddr()
+		if err != nil {
+			t.Fatal(err)
+		}
+		addrs = append(addrs, addr)
+		peers = append(peers, fmt.Sprintf("%d=%s", i, addr))
 	}
-	cfg := client.Config{Endpoints: []string{addr}, Secret: secret.Generate(), RequestTimeout: time.Minute}
-	env = append(env, "MEMBER_ID=a", "MEMBER_PEERS=a="+addr, "REPLKV_SECRET="+cfg.Secret)
-	m := &largeMember{start(t, limit, t.TempDir(), env...), cfg}
-	m.ask("large 1 Set")
+	m := &largeMember{config: client.Config{Endpoints: addrs, Secret: secret.Generate(), RequestTimeout: time.Minute}}
+	env = append(env, "MEMBER_PEERS="+strings.Join(peers, ","), "REPLKV_SECRET="+m.config.Secret)
+	for i := range n {
+		m.all = append(m.all, start(t, limit, t.TempDir(), append(env, fmt.Sprint("MEMBER_ID=", i))...))
+	}
+	m.all[0].ask("large 1 Set")
+	i := 0
+	if n > 1 && m.all[0].ask("leads") == 1 {
+		i = 1
+	}
+	m.container = m.all[i]
+	m.config.Endpoints = addrs[i : i+1]
 	return m
 }
 
@@ -102,37 +122,57 @@ func (m *largeMember) serve(n int, kind string) {
 const tightHeap = "GOGC=10"
 
 func TestWaitingWrites(t *testing.T) {
-	m := startLarge(t, 128*mib, tightHeap)
+	m := startLarge(t, 1, 128*mib, tightHeap)
 	for _, kind := range []string{"Set", "Txn"} {
 		m.ask("large 60 %s", kind)
 		fits(t, "60 callers of "+kind, m.container)
 	}
 }
 
-// TestLargeValuesTable measures the rule for large values in docs/sizing.md. It runs only with
-// REPLKV_MEMORY=table.
+// TestClientsWithLargeValues measures the table for large values in docs/sizing.md.
+func TestClientsWithLargeValues(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		members int
+		heap    string
+		budget  int64
+	}{
+		{"single", 1, "170MiB", 86 * mib},
+		{"follower", 3, "170MiB", 86 * mib},
+		{"no heap limit", 1, "off", 128 * mib},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			m := startLarge(t, c.members, 256*mib, "GOMEMLIMIT="+c.heap)
+			for _, kind := range []string{"Set", "Get", "Scan", "Watch"} {
+				for _, member := range m.all {
+					member.budget = c.budget
+					member.peak.Store(0)
+				}
+				m.serve(250, kind)
+				fits(t, "250 clients with "+kind, m.all...)
+			}
+		})
+	}
+}
+
+// TestLargeValuesTable measures the rule in docs/sizing.md for callers in the member's own process. It
+// runs only with REPLKV_MEMORY=table.
 func TestLargeValuesTable(t *testing.T) {
 	if os.Getenv("REPLKV_MEMORY") != "table" {
 		t.Skip("REPLKV_MEMORY is not table")
 	}
 	const few = 4
 	for kind, many := range map[string]int{"Set": 60, "Txn": 60, "Get": 200, "Scan": 100} { // more writes would be refused
-		for _, way := range []string{"embedded", "clients"} {
-			t.Run(kind+"/"+way, func(t *testing.T) {
-				m := startLarge(t, 256*mib, tightHeap)
-				var peaks []int64
-				for _, n := range []int{few, many} {
-					m.peak.Store(0)
-					if way == "embedded" {
-						m.ask("large %d %s", n, kind)
-					} else {
-						m.serve(n, kind)
-					}
-					peaks = append(peaks, m.peak.Load())
-				}
-				each := float64(peaks[1]-peaks[0]) / float64(many-few) / largeValue
-				t.Logf("%d MiB with %d callers, and %.1f MB for each further one", peaks[0]/mib, few, each)
-			})
-		}
+		t.Run(kind, func(t *testing.T) {
+			m := startLarge(t, 1, 256*mib, tightHeap)
+			var peaks []int64
+			for _, n := range []int{few, many} {
+				m.peak.Store(0)
+				m.ask("large %d %s", n, kind)
+				peaks = append(peaks, m.peak.Load())
+			}
+			each := float64(peaks[1]-peaks[0]) / float64(many-few) / largeValue
+			t.Logf("%d MiB with %d callers, and %.1f MB for each further one", peaks[0]/mib, few, each)
+		})
 	}
 }

@@ -54,8 +54,8 @@ func runMember(dir string) {
 	}
 }
 
-// obey runs "set FIRST END SIZE TTL", "large CALLERS KIND", "count" or "backup". The answer is a
-// number of keys, callers or bytes.
+// obey runs "set FIRST END SIZE TTL", "large CALLERS KIND", "count", "leads" or "backup". The answer is
+// a number of keys, callers, leaders or bytes.
 func obey(db *replkv.DB, line string) (n int, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
@@ -70,6 +70,11 @@ func obey(db *replkv.DB, line string) (n int, err error) {
 			}
 		}
 		return n, nil
+	case "leads":
+		if s := db.Status(); s.LeaderID == s.ID {
+			return 1, nil
+		}
+		return 0, nil
 	case "backup":
 		var size counter
 		_, err := db.Backup(ctx, &size)
