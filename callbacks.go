@@ -29,8 +29,9 @@ func (c dirCallbacks) uploaderLeaseChanged(LeaseID, store.Lease, bool) {
 	partCallbacks(c).uploaderLeaseChanged()
 }
 
-func (c dirCallbacks) turnsApplied(txn *Txn, succeeded bool, member string) {
-	c.db.turns.Applied(txn, succeeded, member, member == c.db.cfg.ID)
+func (c dirCallbacks) turnsApplied(txn *Txn, succeeded bool, member string, rev Revision) {
+	run := c.db.lines.Applied(txn, succeeded, rev)
+	c.db.turns.Applied(txn, succeeded, member, member == c.db.cfg.ID, run)
 }
 
 // transportCallbacks lets the transport ask the parts that send through it. The transport takes

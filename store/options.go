@@ -51,8 +51,9 @@ type Options struct {
 	// store.
 	OnLease func(id kv.LeaseID, l Lease, there bool)
 	// OnTxn is called for each transaction that has been applied. member is the member that sent it,
-	// or "" for a remote client. OnTxn must not block or call the store.
-	OnTxn func(txn *kv.Txn, succeeded bool, member string)
+	// or "" for a remote client. rev is the revision after the transaction, which reads may not see yet.
+	// OnTxn must not block, and must call no method of the store except State.
+	OnTxn func(txn *kv.Txn, succeeded bool, member string, rev kv.Revision)
 
 	// SmallPieces is for tests. It makes the store keep little in memory and remove history in small
 	// pieces, so that a few hundred writes exercise the same code paths as a million.

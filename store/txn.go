@@ -104,7 +104,11 @@ func (a *applier) txn(op *command.Op) (command.OpResult, error) {
 		return command.OpResult{}, err
 	}
 	if a.s.opts.OnTxn != nil {
-		a.s.opts.OnTxn(op.Txn, res.Succeeded, a.member)
+		rev := a.st.Revision
+		if t.sub > 0 {
+			rev++
+		}
+		a.s.opts.OnTxn(op.Txn, res.Succeeded, a.member, rev)
 	}
 	out := command.OpResult{Status: command.OK, Response: response}
 	if t.sub == 0 {

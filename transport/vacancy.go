@@ -19,7 +19,7 @@ import (
 // vacancyField lets replkv reach Transport.vacancy.
 type vacancyField = hidden.Field[vacancy.Peers]
 
-// vacancyPeers implements vacancy.Peers and vacancy.Appends.
+// vacancyPeers implements vacancy.Peers, vacancy.Appends and capability.TurnForwarder.
 type vacancyPeers struct {
 	newestStream
 	t     *Transport

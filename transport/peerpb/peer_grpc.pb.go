@@ -30,6 +30,7 @@ const (
 	Peer_Join_FullMethodName       = "/replkv.peer.v1.Peer/Join"
 	Peer_Change_FullMethodName     = "/replkv.peer.v1.Peer/Change"
 	Peer_Leases_FullMethodName     = "/replkv.peer.v1.Peer/Leases"
+	Peer_Turn_FullMethodName       = "/replkv.peer.v1.Peer/Turn"
 	Peer_Compare_FullMethodName    = "/replkv.peer.v1.Peer/Compare"
 	Peer_FetchState_FullMethodName = "/replkv.peer.v1.Peer/FetchState"
 )
@@ -61,6 +62,9 @@ type PeerClient interface {
 	// because leases expire by its clock. It first confirms that it is still the
 	// leader.
 	Leases(ctx context.Context, in *LeasesRequest, opts ...grpc.CallOption) (*LeasesResponse, error)
+	// Turn waits in the receiver's line for a key, on behalf of a client of the
+	// caller. Followers send it to the leader.
+	Turn(ctx context.Context, in *TurnRequest, opts ...grpc.CallOption) (*TurnResponse, error)
 	// Compare returns a hash of a part of the receiver's state, and the receiver's condition.
 	Compare(ctx context.Context, in *CompareRequest, opts ...grpc.CallOption) (*CompareResponse, error)
 	// FetchState streams the receiver's state to a member that needs a repair. Any
@@ -146,6 +150,16 @@ func (c *peerClient) Leases(ctx context.Context, in *LeasesRequest, opts ...grpc
 	return out, nil
 }
 
+func (c *peerClient) Turn(ctx context.Context, in *TurnRequest, opts ...grpc.CallOption) (*TurnResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TurnResponse)
+	err := c.cc.Invoke(ctx, Peer_Turn_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *peerClient) Compare(ctx context.Context, in *CompareRequest, opts ...grpc.CallOption) (*CompareResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CompareResponse)
@@ -202,6 +216,9 @@ type PeerServer interface {
 	// because leases expire by its clock. It first confirms that it is still the
 	// leader.
 	Leases(context.Context, *LeasesRequest) (*LeasesResponse, error)
+	// Turn waits in the receiver's line for a key, on behalf of a client of the
+	// caller. Followers send it to the leader.
+	Turn(context.Context, *TurnRequest) (*TurnResponse, error)
 	// Compare returns a hash of a part of the receiver's state, and the receiver's condition.
 	Compare(context.Context, *CompareRequest) (*CompareResponse, error)
 	// FetchState streams the receiver's state to a member that needs a repair. Any
@@ -237,6 +254,9 @@ func (UnimplementedPeerServer) Change(context.Context, *ChangeRequest) (*ChangeR
 }
 func (UnimplementedPeerServer) Leases(context.Context, *LeasesRequest) (*LeasesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Leases not implemented")
+}
+func (UnimplementedPeerServer) Turn(context.Context, *TurnRequest) (*TurnResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Turn not implemented")
 }
 func (UnimplementedPeerServer) Compare(context.Context, *CompareRequest) (*CompareResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Compare not implemented")
@@ -391,6 +411,24 @@ func _Peer_Leases_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_Turn_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TurnRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).Turn(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_Turn_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).Turn(ctx, req.(*TurnRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Peer_Compare_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(CompareRequest)
 	if err := dec(in); err != nil {
@@ -454,6 +492,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Leases",
 			Handler:    _Peer_Leases_Handler,
+		},
+		{
+			MethodName: "Turn",
+			Handler:    _Peer_Turn_Handler,
 		},
 		{
 			MethodName: "Compare",

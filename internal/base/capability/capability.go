@@ -3,6 +3,8 @@
 // parameters stand for the types of packages that import this one.
 package capability
 
+import "context"
+
 // Package kv looks for these in a kv.Snapshot. Package verbs describes them.
 type (
 	EndExplainer                interface{ ExplainEnd(error) error }
@@ -16,6 +18,12 @@ type (
 	MemoryFS             interface{ WritesToMemory() }
 	LimitedFS[Limit any] interface{ Limits(dir string) []Limit } // beyond what GetDiskUsage reports
 )
+
+// TurnForwarder is the part of a transport that waits for a turn in another member's line. Package
+// verbs describes the lines.
+type TurnForwarder[Request any] interface {
+	ForwardTurn(ctx context.Context, id, addr string, req Request) (revision int64, err error)
+}
 
 // Stoppable is a store that closes a channel when it has stopped.
 type Stoppable interface{ Done() <-chan struct{} }

@@ -1,0 +1,49 @@
+package client
+
+import (
+	"context"
+	"errors"
+
+	"google.golang.org/grpc"
+
+	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/base/verbs"
+	"github.com/replkv/replkv/kv"
+)
+
+// line lets an Update that keeps losing wait for its turn.
+type line struct{ c *Client }
+
+// AwaitTurn implements verbs.Line. The call is named Update, because a call named Revision counts as
+// brief: the client would send it again after a while, and lose its place.
+func (l line) AwaitTurn(ctx context.Context, want verbs.TurnRequest) (verbs.Turn, error) {
+	req := &replkvv1.RevisionRequest{
+		Read: &replkvv1.ReadOptions{Local: true}, // saves an older member a request to its leader
+		Turn: &replkvv1.TurnRequest{
+			Key:   []byte(want.Key),
+			RunUs: want.Run.Microseconds(),
+			Lost:  int64(want.Lost),
+		},
+	}
+	var res *replkvv1.RevisionResponse
+	err := l.c.do(ctx, "Update", reads, func(ctx context.Context, s services, opts ...grpc.CallOption) (err error) {
+		res, err = s.Revision(ctx, req, opts...)
+		return err
+	})
+	if err != nil {
+		return verbs.Turn{}, err
+	}
+	if res.GetTurn() == nil {
+		return verbs.Turn{}, errors.ErrUnsupported
+	}
+	turn := verbs.Turn{Revision: kv.Revision(res.GetRevision())}
+	if item := res.GetTurn().GetItem(); item != nil {
+		turn.Item = itemFromProto(item, false)
+	}
+	return turn, nil
+}
+
+var _ verbs.Keeper = (*snapshot)(nil)
+
+// Keep implements verbs.Keeper.
+func (s *snapshot) Keep(item kv.Item) { s.keep(item.Key, item) }

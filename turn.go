@@ -1,0 +1,56 @@
+package replkv
+
+import (
+	"context"
+	"time"
+
+	"github.com/replkv/replkv/internal/base/capability"
+	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/base/verbs"
+	"github.com/replkv/replkv/transport/peerpb"
+)
+
+// This file finds the line in which a remote client's Update waits for its turn. That is the leader's
+// line. If each member had its own, the leader's clients would win every time.
+
+// awaitTurn implements service.AwaitTurn. It uses this member's line if the leader cannot be asked.
+func (db *DB) awaitTurn(ctx context.Context, req verbs.TurnRequest) Revision {
+	ctx, cancel := db.whileLinesLast(ctx)
+	defer cancel()
+	if id, addr, self := db.node.Leader(); id != "" && !self {
+		peers := (*hidden.Of(db.trans)).(capability.TurnForwarder[*peerpb.TurnRequest])
+		rev, err := peers.ForwardTurn(ctx, id, addr, &peerpb.TurnRequest{
+			Key:   []byte(req.Key),
+			RunNs: int64(req.Run),
+			Lost:  int64(req.Lost),
+		})
+		if err == nil {
+			return Revision(rev)
+		}
+	}
+	return db.lines.Await(ctx, req)
+}
+
+// awaitForwardedTurn serves a follower's awaitTurn.
+func (db *DB) awaitForwardedTurn(ctx context.Context, req *peerpb.TurnRequest) Revision {
+	ctx, cancel := db.whileLinesLast(ctx)
+	defer cancel()
+	return db.lines.Await(ctx, verbs.TurnRequest{
+		Key:  string(req.GetKey()),
+		Run:  time.Duration(req.GetRunNs()),
+		Lost: Revision(req.GetLost()),
+	})
+}
+
+// whileLinesLast returns a context that also ends when the leader changes, or this member begins to
+// shut down. The waiting Updates then run, and ask again if they keep losing.
+func (db *DB) whileLinesLast(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	stopElection := context.AfterFunc(db.node.Leadership(), cancel)
+	stopShutdown := context.AfterFunc(db.clients().polls, cancel)
+	return ctx, func() {
+		stopElection()
+		stopShutdown()
+		cancel()
+	}
+}
