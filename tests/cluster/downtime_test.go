@@ -8,7 +8,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/transport/peerpb"
 )
 
 // TestDowntimeAfterSkew stops a cluster while its leader's clock is behind the previous leader's
@@ -96,6 +99,42 @@ func TestFailedReadyKeepsStaleReads(t *testing.T) {
 		defer cancel()
 		if c.DB(0).Ready(probe) == nil {
 			t.Fatal("the member is ready without a quorum")
+		}
+		_, err := c.DB(0).Get(t.Context(), "token", replkv.MaxStaleness(time.Minute))
+		noErrors(t, err)
+	})
+}
+
+// A new leader is lost before it has told member 0 that the overdue keys are gone. What the previous
+// leader has confirmed still serves reads that accept its age, and no others.
+func TestUnfinishedTermKeepsStaleReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var unanswered atomic.Bool
+		hold := func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			if method == peerpb.Peer_Leases_FullMethodName && unanswered.Load() {
+				<-ctx.Done()
+			}
+			return next(ctx, method, req, reply, cc, opts...)
+		}
+		c := NewCluster(t, 3, WithConfig(func(_ int, cfg *replkv.Config) {
+			cfg.PeerDialOptions = append(cfg.PeerDialOptions, grpc.WithChainUnaryInterceptor(hold))
+		}))
+		c.Lead(1)
+		setFor(t, c.DB(0), "token", time.Hour)
+		c.WaitReady()
+		unanswered.Store(true)
+		defer unanswered.Store(false)
+		noErrors(t, c.DB(1).TransferLeadership(t.Context(), "m2"))
+		time.Sleep(5 * time.Second)
+		probe, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if c.DB(0).Ready(probe) == nil {
+			t.Fatal("the member is ready, although it may have overdue keys")
+		}
+		c.Crash(1)
+		c.Crash(2)
+		if _, err := c.DB(0).Get(t.Context(), "token", replkv.MaxStaleness(4*time.Second)); err == nil {
+			t.Error("a read has relied on a term that may have overdue keys")
 		}
 		_, err := c.DB(0).Get(t.Context(), "token", replkv.MaxStaleness(time.Minute))
 		noErrors(t, err)

@@ -82,8 +82,8 @@ var ofReads = []mutant{
 	{
 		name: "MaxStaleness is measured from the response instead of the request",
 		file: "internal/member/consensus/reads.go",
-		old:  "r.fresh.note(readPoint{asked, a.index}, r.node.cfg.State.State().Index)",
-		new:  "r.fresh.note(readPoint{asked.Add(time.Since(asked)), a.index}, r.node.cfg.State.State().Index)",
+		old:  "r.fresh.note(readPoint{asked, a.index, a.term}, r.node.cfg.State.State().Index)",
+		new:  "r.fresh.note(readPoint{asked.Add(time.Since(asked)), a.index, a.term}, r.node.cfg.State.State().Index)",
 		by:   trial{pkg: "tests/cluster", run: "^TestMaxStalenessCountsFromRequest$", why: `acknowledged .* ago`},
 	},
 }

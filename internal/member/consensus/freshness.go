@@ -15,12 +15,15 @@ type freshness struct {
 	// has been applied, because a steady stream of them could otherwise keep replacing it. applied is
 	// the latest read index that has been applied.
 	waiting, applied readPoint
+	// earlier is the latest applied read index of a term before that of applied.
+	earlier readPoint
 }
 
 // readPoint is a read index and the time at which it was requested.
 type readPoint struct {
 	asked time.Time // zero if there is none
 	index uint64
+	term  uint64 // of the leader that gave it
 }
 
 // note records the response to a request for a read index.
@@ -39,6 +42,9 @@ func (f *freshness) settle(applied uint64) bool {
 		return false
 	}
 	if f.waiting.asked.After(f.applied.asked) {
+		if f.waiting.term > f.applied.term {
+			f.earlier = f.applied
+		}
 		f.applied = f.waiting
 	}
 	return true
@@ -60,11 +66,28 @@ func (f *freshness) within(d time.Duration, applied uint64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.settle(applied)
-	if f.applied.asked.IsZero() {
+	return f.applied.within(d)
+}
+
+// withinByTerm is like within, but ignores the read indexes of terms after term.
+func (f *freshness) withinByTerm(d time.Duration, applied, term uint64) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.settle(applied)
+	p := f.applied
+	if p.term > term {
+		p = f.earlier
+	}
+	return p.term <= term && p.within(d)
+}
+
+// within reports whether p was requested at most d ago.
+func (p readPoint) within(d time.Duration) bool {
+	if p.asked.IsZero() {
 		return false
 	}
 	// Use both clocks: the monotonic clock stops while the machine is suspended, and the wall clock
 	// can be set back.
-	wall := time.Now().Round(0).Sub(f.applied.asked.Round(0))
-	return max(time.Since(f.applied.asked), wall) <= d
+	wall := time.Now().Round(0).Sub(p.asked.Round(0))
+	return max(time.Since(p.asked), wall) <= d
 }
