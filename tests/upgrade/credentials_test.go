@@ -106,6 +106,7 @@ var methods = map[protoreflect.FullName]struct {
 	"replkv.peer.v1.Peer.Leases":     {`{}`, admins},
 	"replkv.peer.v1.Peer.Compare":    {`{}`, admins},
 	"replkv.peer.v1.Peer.FetchState": {`{}`, admins},
+	"replkv.peer.v1.Peer.Turn":       {`{}`, admins},
 
 	"RaftTransport.AppendEntries":         {`{}`, admins},
 	"RaftTransport.AppendEntriesPipeline": {`{}`, admins},

@@ -13,7 +13,7 @@ import (
 // The deadline of such an Update can fall into any step: a wait, a read of the function, or the
 // commit. Each step adds the cause to its own error, because Update returns the function's error
 // unchanged.
-type reruns int
+type reruns int32
 
 func (n reruns) String() string {
 	return fmt.Sprintf("the data that the transaction read changed %d times before it could commit", int(n))
