@@ -54,47 +54,77 @@ type writeTree struct {
 	key         string
 	write       txWrite
 	priority    uint32 // at least that of each child
+	anySet      bool   // whether the tree has a write that is no deletion
 	left, right *writeTree
 }
 
 // with returns a tree that also has the write. It copies only the path to the key.
 func (t *writeTree) with(key string, w txWrite) *writeTree {
 	if t == nil {
-		return &writeTree{key: key, write: w, priority: rand.Uint32()}
+		return &writeTree{key: key, write: w, priority: rand.Uint32(), anySet: !w.delete}
 	}
 	node := new(*t)
 	switch {
 	case key < t.key:
 		if node.left = t.left.with(key, w); node.left.priority > node.priority {
 			top := node.left
-			node.left, top.right = top.right, node
-			return top
+			node.left = top.right
+			top.right = node.summed()
+			return top.summed()
 		}
 	case key > t.key:
 		if node.right = t.right.with(key, w); node.right.priority > node.priority {
 			top := node.right
-			node.right, top.left = top.left, node
-			return top
+			node.right = top.left
+			top.left = node.summed()
+			return top.summed()
 		}
 	default:
 		node.write = w
 	}
-	return node
+	return node.summed()
 }
 
-// first returns the node with the first key in r, or with the last if reverse is true. It returns
-// nil if r has none.
-func (t *writeTree) first(r Range, reverse bool) (found *writeTree) {
-	for t != nil {
-		right := t.key < r.from
-		if r.Contains(t.key) {
-			found, right = t, reverse
-		}
-		if right {
-			t = t.right
-		} else {
+// summed sets anySet in a new node, and returns that node.
+func (t *writeTree) summed() *writeTree {
+	t.anySet = !t.write.delete || t.left.hasSet() || t.right.hasSet()
+	return t
+}
+
+func (t *writeTree) hasSet() bool { return t != nil && t.anySet }
+
+// has reports whether the tree sets or deletes key.
+func (t *writeTree) has(key string) bool {
+	for t != nil && t.key != key {
+		if key < t.key {
 			t = t.left
+		} else {
+			t = t.right
 		}
 	}
-	return found
+	return t != nil
+}
+
+// firstSet returns the first node in r that is no deletion, or the last if reverse is true. It
+// returns nil if r has none.
+func (t *writeTree) firstSet(r Range, reverse bool) *writeTree {
+	switch {
+	case !t.hasSet():
+		return nil
+	case t.key < r.from:
+		return t.right.firstSet(r, reverse)
+	case !r.Contains(t.key):
+		return t.left.firstSet(r, reverse)
+	}
+	near, far := t.left, t.right
+	if reverse {
+		near, far = far, near
+	}
+	if found := near.firstSet(r, reverse); found != nil {
+		return found
+	}
+	if !t.write.delete {
+		return t
+	}
+	return far.firstSet(r, reverse)
 }
