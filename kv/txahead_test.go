@@ -447,3 +447,49 @@ func TestSlowRequestsKeepTheirBatches(t *testing.T) {
 		})
 	}
 }
+
+// valueCounter is a wrapper that counts the bytes of the values that it returns.
+type valueCounter struct {
+	kv.KV
+	bytes int
+}
+
+func (s *valueCounter) Get(ctx context.Context, key string, opts ...kv.GetOption) (kv.Item, error) {
+	item, err := s.KV.Get(ctx, key, opts...)
+	s.bytes += len(item.Value)
+	return item, err
+}
+
+func (s *valueCounter) GetMany(ctx context.Context, keys ...string) (map[string]kv.Item, error) {
+	items, err := s.KV.GetMany(ctx, keys...)
+	for _, item := range items {
+		s.bytes += len(item.Value)
+	}
+	return items, err
+}
+
+func TestFindReadsFewLargeRecordsAhead(t *testing.T) {
+	onBoth(t, func(t *testing.T, s kv.KV) {
+		const records = 40
+		for i := range records {
+			put(t, users(s, byTag), teamKey(i), user{Email: strings.Repeat("x", 100<<10), Tags: []string{"team"}})
+		}
+		for _, store := range []kv.KV{s, costly{s}} {
+			counter := &valueCounter{KV: store}
+			found := 0
+			for e, err := range users(counter, byTag).Find(t.Context(), "tag", team) {
+				must(t, err)
+				if found == 0 && counter.bytes > 3<<19 {
+					t.Errorf("%T: the first record came after %d bytes", store, counter.bytes)
+				}
+				if e.Key != teamKey(found) {
+					t.Errorf("%T: found %s, want %s", store, e.Key, teamKey(found))
+				}
+				found++
+			}
+			if found != records {
+				t.Errorf("%T: found %d records, want %d", store, found, records)
+			}
+		}
+	})
+}
