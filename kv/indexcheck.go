@@ -111,28 +111,29 @@ func (t IndexedTable[T]) check(ctx context.Context, indexes []enlisted[T], began
 	if err := t.checkRows(ctx, indexes, began, repair, report); err != nil {
 		return err
 	}
-	return inBatches(ctx, t.Store, All().under(t.Prefix), began, t.checker(ctx, indexes, repair, report, (*indexCheck[T]).record))
+	return inBatches(ctx, t.Store, All().under(t.Prefix), began, t.checker(ctx, t.checkJob(indexes, repair, nil, (*indexCheck[T]).record), report))
 }
 
 // checkRows is the first half of check.
 func (t IndexedTable[T]) checkRows(ctx context.Context, indexes []enlisted[T], began Revision, repair bool, report func(IndexProblem) bool) error {
+	memo := newValueMemo(indexes)
 	for i, x := range indexes {
-		visit := func(c *indexCheck[T], row Item) error { return c.row(c.indexes[i], row) }
-		if err := inBatches(ctx, t.Store, Prefix(x.prefix), began, t.checker(ctx, indexes, repair, report, visit)); err != nil {
+		job := t.checkJob(indexes[i:i+1], repair, memo, (*indexCheck[T]).row)
+		if err := inBatches(ctx, t.Store, Prefix(x.prefix), began, t.checker(ctx, job, report)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// checkJob returns the job that visits rows or records.
-func (t IndexedTable[T]) checkJob(indexes []enlisted[T], repair bool, visit func(*indexCheck[T], Item) error) batchJob[IndexProblem] {
+// checkJob returns the job that visits records, or the rows of one index. Only rows need a memo.
+func (t IndexedTable[T]) checkJob(indexes []enlisted[T], repair bool, memo *valueMemo[T], visit func(*indexCheck[T], Item) error) batchJob[IndexProblem] {
 	likely := []string{t.listKey()}
 	for _, x := range indexes {
 		likely = append(likely, t.stateKey(x.Name))
 	}
 	return batchJob[IndexProblem]{store: t.Store, shared: likely, do: func(tx *Tx, keys []string) ([]IndexProblem, error) {
-		c := &indexCheck[T]{table: t, tx: tx, repair: repair}
+		c := &indexCheck[T]{table: t, tx: tx, repair: repair, memo: memo}
 		err := c.begin(indexes)
 		for i := 0; i < len(keys) && err == nil; i++ {
 			var item Item
@@ -145,9 +146,7 @@ func (t IndexedTable[T]) checkJob(indexes []enlisted[T], repair bool, visit func
 }
 
 // checker returns a function that visits a batch of rows or records for check.
-func (t IndexedTable[T]) checker(ctx context.Context, indexes []enlisted[T], repair bool, report func(IndexProblem) bool,
-	visit func(*indexCheck[T], Item) error) func(keys []string) error {
-	job := t.checkJob(indexes, repair, visit)
+func (t IndexedTable[T]) checker(ctx context.Context, job batchJob[IndexProblem], report func(IndexProblem) bool) func(keys []string) error {
 	return func(keys []string) error {
 		problems, err := job.run(ctx, keys)
 		for i := 0; err == nil && i < len(problems); i++ {
@@ -164,14 +163,18 @@ type indexCheck[T any] struct {
 	table    IndexedTable[T]
 	tx       *Tx
 	repair   bool
+	memo     *valueMemo[T]
 	indexes  []boundIndex[T]
 	problems []IndexProblem
 }
 
 func (c *indexCheck[T]) begin(indexes []enlisted[T]) error {
+	l, err := c.table.readList(c.tx)
+	if err != nil {
+		return err
+	}
 	for _, x := range indexes {
-		l, _, err := c.table.stillListed(c.tx, x.Name, x.First)
-		if err != nil {
+		if _, err := c.table.stillIn(c.tx, l, x.Name, x.First); err != nil {
 			return err
 		}
 		x.lags = !l.find(x.Name).Ready
@@ -188,7 +191,8 @@ func (c *indexCheck[T]) skips(x boundIndex[T], record string) (bool, error) {
 	return c.table.noted(c.tx, x, record)
 }
 
-func (c *indexCheck[T]) row(x boundIndex[T], row Item) error {
+func (c *indexCheck[T]) row(row Item) error {
+	x := c.indexes[0]
 	if row.Key == c.table.tripwire(x.Name) {
 		return nil
 	}
@@ -203,7 +207,7 @@ func (c *indexCheck[T]) row(x boundIndex[T], row Item) error {
 		if c.repair {
 			from = snapshotTx{&c.tx.ReadTx}
 		}
-		has, undecodable, err := c.table.has(from, x, record, value)
+		has, undecodable, err := c.has(from, x, record, value)
 		if c.repair && undecodable != nil { // sweep must learn of this row
 			c.problems = append(c.problems, IndexProblem{Key: record, Err: undecodable})
 		}

@@ -299,6 +299,12 @@ func (t IndexedTable[T]) stillListed(tx *Tx, name string, first Revision) (l *in
 	if l, err = t.readList(tx); err != nil {
 		return nil, state, err
 	}
+	state, err = t.stillIn(tx, l, name, first)
+	return l, state, err
+}
+
+// stillIn is like stillListed, for a list that tx has read.
+func (t IndexedTable[T]) stillIn(tx *Tx, l *indexList, name string, first Revision) (state indexState, err error) {
 	x := l.find(name)
 	if x != nil {
 		state, err = t.storedState(tx, *x)
@@ -306,5 +312,5 @@ func (t IndexedTable[T]) stillListed(tx *Tx, name string, first Revision) (l *in
 	if err == nil && (x == nil || state.First != first) {
 		err = notDone("", fmt.Errorf("%w: index %q of table %q %w", ErrIndexNotReady, name, t.Prefix, errDropped))
 	}
-	return l, state, err
+	return state, err
 }

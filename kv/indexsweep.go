@@ -36,7 +36,7 @@ func (t IndexedTable[T]) sweep(ctx context.Context, x enlisted[T]) error {
 		return err
 	}
 	goOn := func(p IndexProblem) bool { return !stopsSweep(p) }
-	err = inBatches(ctx, t.Store, Prefix(x.prefix), fromNow, t.checker(ctx, []enlisted[T]{x}, true, goOn, (*indexCheck[T]).sweepRow))
+	err = inBatches(ctx, t.Store, Prefix(x.prefix), fromNow, t.checker(ctx, t.sweepJob(x), goOn))
 	if err == errLeft {
 		return nil // the flag stays for a process that can read all records
 	}
@@ -44,6 +44,32 @@ func (t IndexedTable[T]) sweep(ctx context.Context, x enlisted[T]) error {
 		return err
 	}
 	return t.endSweep(ctx, x.Name, flag.ModRevision)
+}
+
+// sweptPerMark is how many rows Build may sweep for each mark that it has to deal with anyway.
+const sweptPerMark = 10
+
+// sweepIsShort reports whether a sweep adds little to the work for the marks. During a rollout, each
+// replica calls Build while the old release keeps setting the flag, so they must not all read the
+// whole table.
+func (t IndexedTable[T]) sweepIsShort(ctx context.Context, x boundIndex[T]) (bool, error) {
+	marks, err := t.Store.Count(ctx, Prefix(t.markPrefix(x.Name)))
+	if err != nil {
+		return false, err
+	}
+	left := batchKeys + sweptPerMark*int(marks)
+	for _, err := range t.Store.Scan(ctx, Prefix(x.prefix), KeysOnly(), Limit(left+1)) {
+		if err != nil {
+			return false, err
+		}
+		left--
+	}
+	return left >= 0, nil
+}
+
+func (t IndexedTable[T]) sweepJob(x enlisted[T]) batchJob[IndexProblem] {
+	only := []enlisted[T]{x}
+	return t.checkJob(only, true, newValueMemo(only), (*indexCheck[T]).sweepRow)
 }
 
 // stopsSweep reports whether a problem is a record whose key the Codec lacks.
@@ -56,14 +82,18 @@ func (c *indexCheck[T]) sweepRow(row Item) error {
 	x := c.indexes[0]
 	_, record := x.parse(row)
 	if record == "" || x.Unique || !x.lags {
-		return c.row(x, row)
+		return c.row(row)
 	}
 	from := snapshotTx{&c.tx.ReadTx} // whoever removes the mark also writes the row, if the record needs it
 	mark, err := optional(from.Get(c.table.markPrefix(x.Name) + record))
 	if err != nil {
 		return err
 	}
-	if err := c.row(x, row); err != nil || mark.Key == "" {
+	if mark.Key == "" {
+		return c.row(row)
+	}
+	defer c.memo.forget(record)
+	if err := c.row(row); err != nil {
 		return err
 	}
 	item, err := optional(from.Get(c.table.Prefix + record))
@@ -156,7 +186,7 @@ func (p tidyStep[T]) sweepAfter(ctx context.Context, after string, n int) (rows 
 // them.
 func (p tidyStep[T]) sweepRows(ctx context.Context, rows []Item) error {
 	t, x := p.table, p.index
-	job := t.checkJob([]enlisted[T]{x}, true, (*indexCheck[T]).sweepRow)
+	job := t.sweepJob(x)
 	job.shared = append(job.shared, t.tripwire(x.Name))
 	for _, row := range rows {
 		if _, record := x.parse(row); record != "" {

@@ -143,3 +143,30 @@ func TestRareLookupsKeepUpWithAWriter(t *testing.T) {
 		}
 	})
 }
+
+func TestLaterBuildsOfARolloutReadLittle(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const records = 1000
+		ctx := t.Context()
+		db := replkvtest.Open(t)
+		load(t, users(db), records)
+		table := users(db, byAge)
+		must(t, table.Build(ctx))
+		for replica := range 3 {
+			put(t, users(db), fmt.Sprint(replica), user{Age: -1})
+			before := db.Metrics().Reads
+			must(t, table.Build(ctx))
+			if n := db.Metrics().Reads - before; n > 50 {
+				t.Errorf("Build took %d reads after one write of the old release, want at most 50", n)
+			}
+		}
+		if n, err := table.Count(ctx, "age", kv.All(), kv.Local()); n != records {
+			t.Errorf("Count returned %d and %v, want %d", n, err, records)
+		}
+		wantProblems(t, table)
+		must(t, table.Rebuild(ctx))
+		if !isReady(t, db) {
+			t.Error("the index lags after Rebuild")
+		}
+	})
+}
