@@ -34,11 +34,9 @@ func DefineScrubInterval(f Flags, p *time.Duration) {
 
 // Open is like replkv.Open, but returns no store and no error if ctx is done first. A single member
 // may restore itself in Open, which takes long, and which the next start repeats if the process
-// exits meanwhile. Open also limits the heap of the process.
+// exits meanwhile. Open also limits the heap of the process, and adjusts that limit until ctx is done.
 func Open(ctx context.Context, cfg replkv.Config) (*replkv.DB, error) {
-	if limit := budget.LimitHeap(cfg.CacheBytes); limit > 0 {
-		cfg.Logger.Info("the heap has a soft limit; GOMEMLIMIT overrides it", "limit_bytes", limit)
-	}
+	budget.LimitHeap(ctx, cfg.CacheBytes, cfg.Logger)
 	if !cfg.Archive.RestoreEmpty {
 		return replkv.Open(cfg)
 	}

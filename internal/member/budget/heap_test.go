@@ -1,9 +1,14 @@
 package budget
 
 import (
+	"errors"
+	"log/slog"
 	"math"
 	"runtime/debug"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 func TestSoftLimit(t *testing.T) {
@@ -31,17 +36,48 @@ func TestLimitHeap(t *testing.T) {
 	t.Setenv("GOGC", "")
 	for name, value := range map[string]string{"GOMEMLIMIT": "off", "GOGC": "25"} {
 		t.Setenv(name, value)
-		LimitHeap(0)
+		LimitHeap(t.Context(), 0, slog.New(slog.DiscardHandler))
 		if got := debug.SetMemoryLimit(-1); got != math.MaxInt64 {
 			t.Errorf("despite %s, the limit is %d", name, got)
 		}
 		t.Setenv(name, "")
 	}
-	LimitHeap(0)
+	LimitHeap(t.Context(), 0, slog.New(slog.DiscardHandler))
 	if got := debug.SetMemoryLimit(-1); got != before.softLimit(0) {
 		t.Errorf("the limit is %d, with %d bytes of memory", got, before.Memory)
 	}
 	if got, want := Here().Sizes(0), before.Sizes(0); got != want {
 		t.Errorf("the limit has changed the sizes from %+v to %+v", want, got)
 	}
+}
+
+func TestHeapLimitFollowsTheContainer(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(math.MaxInt64))
+	t.Setenv("GOMEMLIMIT", "")
+	t.Setenv("GOGC", "")
+	synctest.Test(t, func(t *testing.T) {
+		var now atomic.Pointer[Process]
+		first := Process{Memory: 256 * mib}
+		now.Store(&first)
+		limitHeap(t.Context(), 0, slog.New(slog.DiscardHandler), func() Process { return *now.Load() })
+		cache := first.Sizes(0).Cache
+		large := Process{Memory: 1024 * mib}
+		small := Process{Memory: 128 * mib}
+		for _, c := range []struct {
+			process Process
+			want    int64
+		}{
+			{large, large.softLimit(cache)},
+			{small, small.softLimit(cache)},
+			{Process{Memory: 8192 * mib, CgroupErr: errors.ErrUnsupported}, small.softLimit(cache)},
+			{first, first.softLimit(0)},
+		} {
+			now.Store(&c.process)
+			time.Sleep(resizeInterval)
+			synctest.Wait()
+			if got := debug.SetMemoryLimit(-1); got != c.want || givenLimit() != 0 {
+				t.Errorf("%+v: the limit is %d, want %d, and it counts as a GOMEMLIMIT of %d", c.process, got, c.want, givenLimit())
+			}
+		}
+	})
 }
