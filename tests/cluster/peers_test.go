@@ -3,12 +3,14 @@ package cluster_test
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/client"
+	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/internal/testkit/process"
 )
@@ -65,5 +67,22 @@ func TestPeersRestoreAndListen(t *testing.T) {
 	defer remote.Close()
 	if item, err := remote.Get(t.Context(), "key"); err != nil || string(item.Value) != "value" {
 		t.Fatalf(`Get(key) from the restored member = %q, %v, want "value"`, item.Value, err)
+	}
+}
+
+func TestFoundingMembersAreLimited(t *testing.T) {
+	var members []replkv.Member
+	for i := range 101 {
+		members = append(members, replkv.Member{ID: fmt.Sprint("m", i), Addr: fmt.Sprint("127.0.0.1:", i+1)})
+	}
+	for n, want := range map[int]error{100: nil, 101: replkv.ErrInvalidConfig} {
+		for _, cfg := range []replkv.Config{{Peers: peerlist.Format(members[:n]...)}, {InitialCluster: members[:n], Addr: members[0].Addr}} {
+			cfg.Dir = t.TempDir()
+			cfg.ID = "m0"
+			cfg.InsecurePeers = true
+			if err := cfg.Validate(); !errors.Is(err, want) {
+				t.Errorf("%d members: got %v, want %v", n, err, want)
+			}
+		}
 	}
 }
