@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -129,6 +130,49 @@ func TestErrorsNameTheLimit(t *testing.T) {
 						t.Errorf("%T, %+v: %v", db, w, err)
 					}
 				}
+			}
+		}
+	})
+}
+
+func TestLargeReadOnlyTxnOfAClientIsTooLarge(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := replkvtest.Client(t, replkvtest.Open(t))
+		for keyBytes, steps := range map[int]int{1: 200_000, 4000: 1000} {
+			get := kv.GetOp(kv.Key(strings.Repeat("k", keyBytes)))
+			_, err := c.Txn(t.Context(), kv.Txn{Then: slices.Repeat([]kv.Op{get}, steps)})
+			if !errors.Is(err, kv.ErrTooLarge) || kv.OutcomeOf(err) != kv.OutcomeNotDone {
+				t.Errorf("%d steps: got %v, want ErrTooLarge", steps, err)
+			}
+		}
+	})
+}
+
+// TestReadsAcceptBoundsOfAnyLength uses a bound that does not fit into a request.
+func TestReadsAcceptBoundsOfAnyLength(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		db := replkvtest.Open(t)
+		for _, key := range []string{"m", "mn"} {
+			if _, err := db.Set(ctx, key, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		r := kv.From(strings.Repeat("m", 5<<20))
+		for _, s := range []kv.KV{db, replkvtest.Client(t, db)} {
+			if n, err := s.Count(ctx, r); n != 1 {
+				t.Errorf("%T: Count returned %d and %v, want 1", s, n, err)
+			}
+			for item, err := range s.Scan(ctx, r) {
+				if item.Key != "mn" {
+					t.Errorf("%T: Scan yields %q and %v", s, item.Key, err)
+				}
+			}
+			for c, err := range s.Watch(ctx, r, kv.AfterRevision(1)) {
+				if err != nil || c.Events[0].Item.Key != "mn" {
+					t.Errorf("%T: Watch yields %v and %v", s, c, err)
+				}
+				break
 			}
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/bounds"
 	"github.com/replkv/replkv/internal/base/opkind"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/consensus"
@@ -15,7 +16,7 @@ import (
 // The highest limits that a Config may set. They exist because a log entry must fit into one
 // message.
 const (
-	MostKeyBytes   = 64 << 10
+	MostKeyBytes   = bounds.MaxKeyBytes
 	MostValueBytes = 3 << 20
 )
 
