@@ -6,8 +6,11 @@ import (
 	"time"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/member/read"
 	"github.com/replkv/replkv/internal/member/session"
+	"github.com/replkv/replkv/kv"
 )
 
 // serviceBackend implements the client services. In addition to the DB's own methods, it provides
@@ -41,6 +44,17 @@ func (b serviceBackend) Status(ctx context.Context) (*replkvv1.StatusResponse, e
 // ReadMany implements service.Backend.
 func (b serviceBackend) ReadMany(ctx context.Context, keys []string, fn func(Item, error) bool, opts ...ReadOption) error {
 	return b.readMany(ctx, keys, readOptions(opts), fn)
+}
+
+// LeaseKeys implements service.Backend.
+func (b serviceBackend) LeaseKeys(ctx context.Context, id LeaseID, from string, limit int) ([]string, error) {
+	const name = "TimeToLive"
+	if from == "" {
+		if err := b.await(ctx, name, &kv.ReadOptions{}); err != nil {
+			return nil, err
+		}
+	}
+	return read.FromState(ctx, b.reads, name, func() ([]string, error) { return hidden.Of(b.state).Rows.Keys(id, from, limit) }, nil)
 }
 
 // OpenSession implements service.Backend.

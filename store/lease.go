@@ -1,7 +1,6 @@
 package store
 
 import (
-	"cmp"
 	"encoding/binary"
 	"fmt"
 	"time"
@@ -144,28 +143,12 @@ func (s *Store) LeaseKeys(id kv.LeaseID) (keys []string, there bool, err error) 
 // NextLeaseKey returns the lowest key of a lease that is not below from, or "" if there is none.
 //
 // Deprecated: only replkv itself needs it.
-func (s *Store) NextLeaseKey(id kv.LeaseID, from string) (_ string, err error) {
-	f, err := s.freezeLeases()
-	if err != nil {
+func (s *Store) NextLeaseKey(id kv.LeaseID, from string) (string, error) {
+	keys, err := leaseRows{s}.Keys(id, from, 1)
+	if len(keys) == 0 {
 		return "", err
 	}
-	defer f.Close()
-	defer s.notice(f.e, &err)
-	r := leaseReader{from: f.snap}
-	defer r.close()
-	l, there, err := r.find(id, leaseSpaces...)
-	if !there {
-		return "", err
-	}
-	first := ""
-	if l.first >= from {
-		first = l.first
-	}
-	for k := range row.Keys(f.snap, row.HeldKey(id, from), row.HeldKey(id+1, ""), &err) {
-		held := string(k[row.NumberKeyLen:])
-		return min(held, cmp.Or(first, held)), nil
-	}
-	return first, err
+	return keys[0], err
 }
 
 // HashLeases returns a hash of all leases and their keys, along with the applied index at which it

@@ -110,6 +110,29 @@ func (rows leaseRows) find(ids []kv.LeaseID, spaces ...byte) ([]leasetable.Lease
 	return out, err
 }
 
+func (rows leaseRows) Keys(id kv.LeaseID, from string, limit int) (keys []string, err error) {
+	err = rows.s.readLeases(func(r *leaseReader) error {
+		l, there, err := r.find(id, leaseSpaces...)
+		if !there {
+			return err
+		}
+		if l.first != "" && l.first >= from { // it has no row of its own
+			keys = append(keys, l.first)
+		}
+		if l.Keys == 0 || l.Keys == 1 && l.first != "" {
+			return nil
+		}
+		for key := range row.Keys(r.from, row.HeldKey(id, from), row.HeldKey(id+1, ""), &err) {
+			if keys = append(keys, string(key[row.NumberKeyLen:])); len(keys) > limit {
+				break
+			}
+		}
+		slices.Sort(keys)
+		return err
+	})
+	return keys[:min(limit, len(keys))], err
+}
+
 func (rows leaseRows) Deadlines(from leasetable.Deadline, visit func(leasetable.Listing) bool) error {
 	return rows.s.readLeases(func(r *leaseReader) (err error) {
 		upper := []byte{row.SpaceDeadline, byte(from.Class) + 1}

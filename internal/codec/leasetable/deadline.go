@@ -59,6 +59,8 @@ type Rows interface {
 	Find(ids []kv.LeaseID) ([]Lease, error)
 	// FindOnDisk is like Find, but ignores the leases in memory.
 	FindOnDisk(ids []kv.LeaseID) ([]Lease, error)
+	// Keys returns up to limit keys of a lease, in order, that are not below from.
+	Keys(id kv.LeaseID, from string, limit int) ([]string, error)
 	// Freeze returns the leases as they are at present.
 	Freeze() (Frozen, error)
 	// Deadlines visits the rest of a class in the index, until visit returns false.

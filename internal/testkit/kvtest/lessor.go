@@ -166,6 +166,18 @@ func (f *Fake) TimeToLive(ctx context.Context, id kv.LeaseID, opts ...kv.LeaseOp
 	return info, nil
 }
 
+// LeaseKeys implements service.Backend.
+func (f *Fake) LeaseKeys(ctx context.Context, id kv.LeaseID, from string, limit int) (keys []string, err error) {
+	err = f.begin(ctx, "TimeToLive")
+	defer f.mu.Unlock()
+	for _, it := range f.attached(id) {
+		if it.Key >= from && len(keys) < limit {
+			keys = append(keys, it.Key)
+		}
+	}
+	return keys, err
+}
+
 func (l *fakeLease) info(id kv.LeaseID) kv.LeaseInfo {
 	return kv.LeaseInfo{ID: id, TTL: l.ttl, Remaining: max(0, time.Until(l.deadline))}
 }
