@@ -12,6 +12,7 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/audit"
+	"github.com/replkv/replkv/internal/base/leasekeys"
 	"github.com/replkv/replkv/internal/base/leasemove"
 	"github.com/replkv/replkv/internal/base/opkind"
 	"github.com/replkv/replkv/internal/base/verbs"
@@ -184,24 +185,42 @@ func (a *authorized) mayLease(ctx context.Context, op string, id kv.LeaseID) err
 	if a.trusted(ctx) {
 		return nil
 	}
-	keys, err := a.leaseKeys(ctx, op, id)
+	keys, err := a.firstLeaseKeys(ctx, op, id)
+	if err != nil {
+		return err
+	}
+	return a.mayLeaseKeys(ctx, op, id, keys)
+}
+
+// mayLeaseKeys is the rest of mayLease. It needs no round trip to the leader.
+func (a *authorized) mayLeaseKeys(ctx context.Context, op string, id kv.LeaseID, first []string) error {
+	check := leasekeys.Check{
+		Op:     op,
+		Read:   func(from string, limit int) ([]string, error) { return a.b.LeaseKeys(ctx, id, from, limit) },
+		Allows: func(access kv.Access) bool { return a.ask(ctx, access) == nil },
+	}
+	keys, err := check.Remaining(first)
 	if err != nil {
 		return err
 	}
 	return a.may(ctx, kv.AccessWrite, op, keys...)
 }
 
-// leaseKeys returns what mayLease asks about.
-func (a *authorized) leaseKeys(ctx context.Context, op string, id kv.LeaseID) ([]kv.Range, error) {
+// firstLeaseKeys returns the keys with which mayLease begins. A lease that does not exist has none, because an
+// earlier operation in the same batch may create it.
+func (a *authorized) firstLeaseKeys(ctx context.Context, op string, id kv.LeaseID) ([]string, error) {
 	// Keys with a TTL got IDs that anybody can guess below format 4, and an import grants them again. It could attach a key between this check and the end of the lease.
 	if op == "Revoke" && id&verbs.DrawnBit == 0 && a.confined(ctx) {
 		return nil, denied(ctx, a.log, kv.Access{Kind: kv.AccessWrite, Op: op}, errors.New("a credential can only end a lease whose ID has bit 19 set, like those that Grant draws; delete its keys instead"))
 	}
-	info, err := a.b.TimeToLive(ctx, id, kv.WithKeys())
-	if err != nil && !errors.Is(err, kv.ErrLeaseNotFound) { // the lease may be created by an earlier operation in the same batch
+	return a.b.LeaseKeys(ctx, id, "", leasekeys.FirstPage)
+}
+
+func (a *authorized) LeaseKeys(ctx context.Context, id kv.LeaseID, from string, limit int) ([]string, error) {
+	if err := a.may(ctx, kv.AccessAdmin, "Leases"); err != nil {
 		return nil, err
 	}
-	return keyRanges(info.Keys), nil
+	return a.b.LeaseKeys(ctx, id, from, limit)
 }
 
 func keyRanges(keys []string) []kv.Range {
@@ -295,7 +314,7 @@ type leaseUse struct {
 	id kv.LeaseID
 }
 
-// leaseLooks limits how many leases are read concurrently. Each may have 16 MiB of keys.
+// leaseLooks limits how many leases are read concurrently.
 const leaseLooks = 64
 
 // leaseAnswers is mayLease for each use of a lease. It reads the leases concurrently, because each read takes a round trip
@@ -314,15 +333,16 @@ func (a *authorized) leaseAnswers(ctx context.Context, writes []session.RemoteWr
 		return nil
 	}
 	for some := range slices.Chunk(uses, leaseLooks) {
-		keys, errs := make([][]kv.Range, len(some)), make([]error, len(some))
+		keys := make([][]string, len(some))
+		errs := make([]error, len(some))
 		var reads sync.WaitGroup
 		for i, use := range some {
-			reads.Go(func() { keys[i], errs[i] = a.leaseKeys(ctx, use.op, use.id) })
+			reads.Go(func() { keys[i], errs[i] = a.firstLeaseKeys(ctx, use.op, use.id) })
 		}
 		reads.Wait()
 		for i, use := range some {
 			if answers[use] = errs[i]; errs[i] == nil {
-				answers[use] = a.may(ctx, kv.AccessWrite, use.op, keys[i]...)
+				answers[use] = a.mayLeaseKeys(ctx, use.op, use.id, keys[i])
 			}
 		}
 	}
