@@ -3,7 +3,6 @@ package etcd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"sync/atomic"
 
 	"go.etcd.io/etcd/api/v3/authpb"
@@ -111,14 +110,17 @@ func (s *server) mayLease(ctx context.Context, op string, id int64) error {
 	if id <= 0 {
 		return nil
 	}
-	if s.Authorize == nil {
-		return grpcError(ctx, s.guard.mayLease(ctx, replkv.LeaseID(id)))
+	if s.Authorize != nil {
+		allows := func(a replkv.Access) bool { return s.ask(ctx, a) == nil }
+		keys, err := bridge.LeaseRightsOf(s.store).LeaseKeysToCheck(ctx, replkv.LeaseID(id), op, allows)
+		if err != nil {
+			return grpcError(ctx, err)
+		}
+		if err := s.ask(ctx, replkv.Access{Kind: replkv.AccessWrite, Op: op, Ranges: keys}); err != nil {
+			return err
+		}
 	}
-	info, err := s.db.TimeToLive(ctx, replkv.LeaseID(id), replkv.WithKeys())
-	if err != nil && !errors.Is(err, replkv.ErrLeaseNotFound) {
-		return grpcError(ctx, err)
-	}
-	return s.may(ctx, replkv.AccessWrite, op, keyRanges(info.Keys)...)
+	return grpcError(ctx, s.guard.mayLease(ctx, replkv.LeaseID(id)))
 }
 
 // mayLease returns an error unless the caller may write all keys of a lease. It reads one key for

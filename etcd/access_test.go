@@ -10,6 +10,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -299,5 +300,34 @@ func TestWaiterLeaves(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+func TestAuthorizeSeesFewKeysOfALargeLease(t *testing.T) {
+	db := replkvtest.Open(t)
+	ctx := t.Context()
+	var asked atomic.Int64
+	c := connect(t, serve(t, db, etcd.Options{Authorize: func(_ context.Context, a replkv.Access) error {
+		asked.Add(int64(len(a.Ranges)))
+		if !a.Within(replkv.Prefix("app/")) {
+			return errors.New("not yours")
+		}
+		return nil
+	}}))
+	lease := must[replkv.LeaseID](t)(db.Grant(ctx, time.Hour))
+	w := replkv.NewBulkWriter(ctx, db)
+	for i := range 1000 {
+		w.Set(fmt.Sprint("app/", i), nil, replkv.WithLease(lease))
+	}
+	if err := w.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	attach := clientv3.WithLease(clientv3.LeaseID(lease))
+	if _, err := c.Put(ctx, "app/more", "", attach); err != nil || asked.Load() > 100 {
+		t.Errorf("Put has asked about %d ranges, want at most 100: %v", asked.Load(), err)
+	}
+	must[replkv.Revision](t)(db.Set(ctx, "other", nil, replkv.WithLease(lease)))
+	if _, err := c.Put(ctx, "app/more", "", attach); !errors.Is(err, rpctypes.ErrPermissionDenied) {
+		t.Errorf("Put returned %v for a lease with a foreign key", err)
 	}
 }

@@ -41,7 +41,7 @@ func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (resp *pb.Rang
 	// readable has waited until this member's own state is recent enough, so the read can be local.
 	if resp = s.get(ctx, r, rev); resp == nil {
 		err = s.db.View(ctx, func(tx *replkv.ReadTx) error {
-			resp, err = s.read(ctx, tx, r)
+			resp, err = s.read(ctx, tx, r, s.newCollector(ctx))
 			return err
 		}, replkv.Local())
 		if err != nil {
@@ -123,40 +123,29 @@ func (scan scanner) count(r replkv.Range) (n int64, err error) {
 	return n, nil
 }
 
+// value returns the value of a key that exists.
+func (scan scanner) value(key string) ([]byte, error) {
+	for item, err := range scan(replkv.Key(key)) {
+		return item.Value, err
+	}
+	return nil, replkv.ErrNotFound
+}
+
 // read serves a range request. The response's header contains only the revision.
-func (s *server) read(ctx context.Context, tx *replkv.ReadTx, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+func (s *server) read(ctx context.Context, tx *replkv.ReadTx, r *pb.RangeRequest, c *collector) (*pb.RangeResponse, error) {
 	scan, err := s.at(ctx, tx, r.Revision)
 	if err != nil {
 		return nil, err
 	}
-	all := keyRange(r.Key, r.RangeEnd)
-	var items []replkv.Item
-	var count int64
-	if r.CountOnly {
-		count, err = scan.count(all)
-	} else {
-		limit := fetchLimit(r)
-		opts := []replkv.ScanOption{replkv.Limit(limit)}
-		if fetchKeysOnly(r) {
-			opts = append(opts, replkv.KeysOnly())
-		}
-		for item, err := range scan(all, opts...) {
-			if err != nil {
-				return nil, err
-			}
-			items = append(items, item)
-		}
-		count = int64(len(items))
-		if limit > 0 && len(items) == limit {
-			var rest int64
-			rest, err = s.countAfter(ctx, scan, cmp.Or(replkv.Revision(max(0, r.Revision)), tx.Revision()), all, items[limit-1].Key)
-			count += rest
-		}
-	}
+	rev := cmp.Or(replkv.Revision(max(0, r.Revision)), tx.Revision())
+	resp, err := c.serve(scan, r, func(last string) (int64, error) {
+		return s.countAfter(ctx, scan, rev, keyRange(r.Key, r.RangeEnd), last)
+	})
 	if err != nil {
 		return nil, err
 	}
-	return rangeResponse(r, int64(tx.Revision()), items, count), nil
+	resp.Header.Revision = int64(tx.Revision())
+	return resp, nil
 }
 
 // after returns the part of r that comes after key.
@@ -170,7 +159,15 @@ func after(r replkv.Range, key string) replkv.Range {
 // fetchLimit returns how many items must be read for r, or 0 for all of them. The limit is r.Limit
 // plus one, as in etcd.
 func fetchLimit(r *pb.RangeRequest) int {
-	if !inKeyOrder(r) || hasFilters(r) || r.Limit <= 0 || r.Limit >= math.MaxInt32 {
+	if !inKeyOrder(r) || hasFilters(r) {
+		return 0
+	}
+	return limitPlusOne(r)
+}
+
+// limitPlusOne returns 0 if r has no limit.
+func limitPlusOne(r *pb.RangeRequest) int {
+	if r.Limit <= 0 || r.Limit >= math.MaxInt32 {
 		return 0
 	}
 	return int(r.Limit) + 1
@@ -188,69 +185,65 @@ func hasFilters(r *pb.RangeRequest) bool {
 	return r.MinModRevision != 0 || r.MaxModRevision != 0 || r.MinCreateRevision != 0 || r.MaxCreateRevision != 0
 }
 
+func passesFilters(r *pb.RangeRequest, it replkv.Item) bool {
+	within := func(rev replkv.Revision, least, most int64) bool {
+		return (least == 0 || int64(rev) >= least) && (most == 0 || int64(rev) <= most)
+	}
+	return within(it.ModRevision, r.MinModRevision, r.MaxModRevision) && within(it.CreateRevision, r.MinCreateRevision, r.MaxCreateRevision)
+}
+
 // rangeResponse returns the response for r, given the items that were read. count is the number of
 // keys in the range.
 func rangeResponse(r *pb.RangeRequest, rev int64, items []replkv.Item, count int64) *pb.RangeResponse {
 	resp := &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: rev}, Count: count}
-	within := func(rev replkv.Revision, least, most int64) bool {
-		return (least == 0 || int64(rev) >= least) && (most == 0 || int64(rev) <= most)
+	items = slices.DeleteFunc(items, func(it replkv.Item) bool { return !passesFilters(r, it) })
+	sortItems(r, items)
+	if r.Limit > 0 && int64(len(items)) > r.Limit {
+		items = items[:r.Limit]
+		resp.More = true
 	}
 	all := make([]mvccpb.KeyValue, len(items)) // one allocation for all items
-	resp.Kvs = make([]*mvccpb.KeyValue, 0, len(items))
+	resp.Kvs = make([]*mvccpb.KeyValue, len(items))
 	for i, it := range items {
-		if within(it.ModRevision, r.MinModRevision, r.MaxModRevision) && within(it.CreateRevision, r.MinCreateRevision, r.MaxCreateRevision) {
-			if fetchKeysOnly(r) {
-				it.Lease = 0 // etcd does not return the lease in this case
-			}
-			resp.Kvs = append(resp.Kvs, fill(&all[i], it))
+		if fetchKeysOnly(r) {
+			it.Lease = 0 // etcd does not return the lease in this case
 		}
-	}
-	sortKVs(r, resp.Kvs)
-	if r.Limit > 0 && int64(len(resp.Kvs)) > r.Limit {
-		resp.Kvs, resp.More = resp.Kvs[:r.Limit], true
-	}
-	if r.KeysOnly {
-		for _, kv := range resp.Kvs {
-			kv.Value = nil
+		if r.KeysOnly {
+			it.Value = nil
 		}
+		resp.Kvs[i] = fill(&all[i], it)
 	}
 	return resp
 }
 
-// sortKVs uses package sort, as etcd does, so that equal elements end up in the same order.
-func sortKVs(r *pb.RangeRequest, kvs []*mvccpb.KeyValue) {
-	// etcd sorts by any target other than the key even if no sort order was requested.
+// sortItems uses package sort, as etcd does, so that equal elements end up in the same order.
+func sortItems(r *pb.RangeRequest, items []replkv.Item) {
 	if r.SortTarget == pb.RangeRequest_KEY && r.SortOrder != pb.RangeRequest_DESCEND {
 		return
 	}
-	by := &kvSorter{kvs: kvs}
-	switch r.SortTarget {
-	case pb.RangeRequest_KEY:
-		by.compare = func(a, b *mvccpb.KeyValue) int { return bytes.Compare(a.Key, b.Key) }
-	case pb.RangeRequest_VERSION:
-		by.compare = func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.Version, b.Version) }
-	case pb.RangeRequest_CREATE:
-		by.compare = func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.CreateRevision, b.CreateRevision) }
-	case pb.RangeRequest_MOD:
-		by.compare = func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.ModRevision, b.ModRevision) }
-	case pb.RangeRequest_VALUE:
-		by.compare = func(a, b *mvccpb.KeyValue) int { return bytes.Compare(a.Value, b.Value) }
-	}
-	if r.SortOrder == pb.RangeRequest_DESCEND {
-		sort.Sort(sort.Reverse(by))
-	} else {
-		sort.Sort(by)
-	}
+	order := itemOrder(r)
+	sort.Slice(items, func(i, j int) bool { return order(items[i], items[j]) < 0 })
 }
 
-type kvSorter struct {
-	kvs     []*mvccpb.KeyValue
-	compare func(a, b *mvccpb.KeyValue) int
+// itemOrder returns the order of r's response. etcd sorts by its target even if no sort order was requested.
+func itemOrder(r *pb.RangeRequest) func(a, b replkv.Item) int {
+	return func(a, b replkv.Item) int {
+		if r.SortOrder == pb.RangeRequest_DESCEND {
+			a, b = b, a
+		}
+		switch r.SortTarget {
+		case pb.RangeRequest_VERSION:
+			return cmp.Compare(a.Version, b.Version)
+		case pb.RangeRequest_CREATE:
+			return cmp.Compare(a.CreateRevision, b.CreateRevision)
+		case pb.RangeRequest_MOD:
+			return cmp.Compare(a.ModRevision, b.ModRevision)
+		case pb.RangeRequest_VALUE:
+			return bytes.Compare(a.Value, b.Value)
+		}
+		return cmp.Compare(a.Key, b.Key)
+	}
 }
-
-func (s *kvSorter) Len() int           { return len(s.kvs) }
-func (s *kvSorter) Less(i, j int) bool { return s.compare(s.kvs[i], s.kvs[j]) < 0 }
-func (s *kvSorter) Swap(i, j int)      { s.kvs[i], s.kvs[j] = s.kvs[j], s.kvs[i] }
 
 // streamChunk is the approximate size of a message in a RangeStream.
 const streamChunk = 1 << 20
@@ -306,35 +299,24 @@ func (s *kvServer) stream(ctx context.Context, rev int64, all replkv.Range, r *p
 	if fetchKeysOnly(r) {
 		opts = append(opts, replkv.KeysOnly())
 	}
-	finish := func(kvs []*mvccpb.KeyValue) {
-		sortKVs(r, kvs)
-		for _, kv := range kvs {
-			if r.KeysOnly {
-				kv.Value = nil
-			}
-		}
-	}
-	out, size, count, last := &pb.RangeResponse{}, 0, int64(0), ""
+	var chunk []replkv.Item
+	size, count, last := 0, int64(0), ""
 	for item, err := range scan(all, opts...) {
 		if err != nil {
 			return nil, err
 		}
 		if size > streamChunk {
-			finish(out.Kvs)
-			if err := to.Send(&pb.RangeStreamResponse{RangeResponse: out}); err != nil {
+			if err := to.Send(&pb.RangeStreamResponse{RangeResponse: &pb.RangeResponse{Kvs: rangeResponse(r, 0, chunk, 0).Kvs}}); err != nil {
 				return nil, err
 			}
-			out, size = &pb.RangeResponse{}, 0
+			chunk = chunk[:0]
+			size = 0
 		}
-		if fetchKeysOnly(r) {
-			item.Lease = 0
-		}
-		out.Kvs = append(out.Kvs, keyValue(item))
+		chunk = append(chunk, item)
 		size += len(item.Key) + len(item.Value)
 		count, last = count+1, item.Key
 	}
-	finish(out.Kvs)
-	out.Count = count
+	out := rangeResponse(r, 0, chunk, count)
 	if r.Limit > 0 && count == r.Limit {
 		rest, err := s.countAfter(ctx, scan, replkv.Revision(rev), all, last)
 		if err != nil {

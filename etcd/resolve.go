@@ -19,7 +19,7 @@ func (s *server) resolvedTxn(ctx context.Context, r *pb.TxnRequest, a touched) (
 	for {
 		var guards []replkv.Compare
 		err := s.db.View(ctx, func(tx *replkv.ReadTx) error {
-			t = &txn{reads: map[*pb.RangeRequest]*pb.RangeResponse{}}
+			t = s.newTxn(ctx)
 			guards = nil
 			return s.resolve(ctx, tx, r, t, &guards)
 		})
@@ -32,7 +32,7 @@ func (s *server) resolvedTxn(ctx context.Context, r *pb.TxnRequest, a touched) (
 		if err != nil {
 			return nil, err
 		}
-		res, err := s.execute(ctx, replkv.Txn{If: guards, Then: t.ops}, a)
+		res, err := s.execute(ctx, replkv.Txn{If: guards, Then: t.ops}, a, t)
 		if err != nil {
 			return nil, err
 		}
@@ -71,7 +71,7 @@ func (s *server) resolve(ctx context.Context, tx *replkv.ReadTx, r *pb.TxnReques
 				return err
 			}
 		case read != nil && read.Revision != 0:
-			if t.reads[read], err = s.read(ctx, tx, read); err != nil {
+			if t.reads[read], err = s.read(ctx, tx, read, t.collector); err != nil {
 				return err
 			}
 		case put != nil && (put.IgnoreValue || put.IgnoreLease):

@@ -5,6 +5,7 @@ import (
 	"context"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -33,7 +34,10 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 	if err != nil {
 		return nil, grpcError(ctx, err)
 	}
-	resp := t.response(r)
+	resp, err := t.response(r)
+	if err != nil {
+		return nil, errUnreadable(t.rev, err)
+	}
 	resp.Header = s.header(t.rev)
 	return resp, nil
 }
@@ -48,9 +52,17 @@ type txn struct {
 	results  []replkv.OpResult
 	reads    map[*pb.RangeRequest]*pb.RangeResponse // reads that are not in ops
 	changed  bool                                   // whether any of the operations returned by next so far has changed something
+
+	collector *collector
+	// history is nil unless results lacks what the operations have read; see execute.
+	history *midTxn
 }
 
-// readTxn serves a read-only transaction. The total size of its results is not limited.
+func (s *server) newTxn(ctx context.Context) *txn {
+	return &txn{reads: map[*pb.RangeRequest]*pb.RangeResponse{}, collector: s.newCollector(ctx)}
+}
+
+// readTxn serves a read-only transaction. Only the size of the response limits its results.
 func (s *server) readTxn(ctx context.Context, r *pb.TxnRequest, a touched) (t *txn, err error) {
 	serializable, newest := true, true
 	for _, op := range append(r.Success[:len(r.Success):len(r.Success)], r.Failure...) {
@@ -62,9 +74,11 @@ func (s *server) readTxn(ctx context.Context, r *pb.TxnRequest, a touched) (t *t
 		if err != nil {
 			return err
 		}
-		t = &txn{rev: tx.Revision(), branches: []bool{held}, reads: map[*pb.RangeRequest]*pb.RangeResponse{}}
+		t = s.newTxn(ctx)
+		t.rev = tx.Revision()
+		t.branches = []bool{held}
 		for _, op := range branch(r, held) {
-			if t.reads[op.GetRequestRange()], err = s.read(ctx, tx, op.GetRequestRange()); err != nil {
+			if t.reads[op.GetRequestRange()], err = s.read(ctx, tx, op.GetRequestRange(), t.collector); err != nil {
 				return err
 			}
 		}
@@ -104,11 +118,15 @@ func (s *server) commit(ctx context.Context, t replkv.Txn, a touched) (replkv.Tx
 // plainTxn serves a transaction that means the same in replkv as in etcd.
 func (s *server) plainTxn(ctx context.Context, r *pb.TxnRequest, a touched) (*txn, error) {
 	t := convert(r)
-	res, err := s.execute(ctx, t, a)
+	out := s.newTxn(ctx)
+	res, err := s.execute(ctx, t, a, out)
 	if err != nil {
 		return nil, err
 	}
-	out := &txn{rev: res.Revision, branches: []bool{res.Succeeded}, ops: t.Then, results: res.Results}
+	out.rev = res.Revision
+	out.branches = []bool{res.Succeeded}
+	out.ops = t.Then
+	out.results = res.Results
 	if !res.Succeeded {
 		out.ops = t.Else
 	}
@@ -123,8 +141,8 @@ func branch(r *pb.TxnRequest, held bool) []*pb.RequestOp {
 }
 
 // response creates the response for r from the results in t. The header of each nested response
-// contains the revision at that point in the transaction.
-func (t *txn) response(r *pb.TxnRequest) *pb.TxnResponse {
+// contains the revision at that point in the transaction. It fails only if it reads the history.
+func (t *txn) response(r *pb.TxnRequest) (*pb.TxnResponse, error) {
 	before := t.rev
 	for i := range t.results {
 		if changes(&t.ops[i], &t.results[i]) {
@@ -145,7 +163,34 @@ func (t *txn) next() (op *replkv.Op, res *replkv.OpResult) {
 	return op, res
 }
 
-func (t *txn) branch(r *pb.TxnRequest, before replkv.Revision) *pb.TxnResponse {
+// nextRange returns the response for r, which is the next request.
+func (t *txn) nextRange(r *pb.RangeRequest) (*pb.RangeResponse, error) {
+	if read := t.reads[r]; read != nil {
+		return read, nil
+	}
+	_, res := t.next()
+	count := res.Count
+	if fetchLimit(r) > 0 && !r.CountOnly {
+		_, all := t.next()
+		count = all.Count
+	}
+	if t.history != nil {
+		return t.history.read(r, t.collector)
+	}
+	return rangeResponse(r, 0, res.Items, count), nil
+}
+
+// nextWrite returns the result of the next operation, which is a write, and the previous items.
+func (t *txn) nextWrite() (count int64, prev []*mvccpb.KeyValue, err error) {
+	op, res := t.next()
+	if t.history == nil {
+		return res.Count, keyValues(res.Items), nil
+	}
+	prev, err = t.history.pass(*op, t.collector)
+	return res.Count, prev, err
+}
+
+func (t *txn) branch(r *pb.TxnRequest, before replkv.Revision) (*pb.TxnResponse, error) {
 	resp := &pb.TxnResponse{Header: &pb.ResponseHeader{}, Succeeded: t.branches[0]}
 	t.branches = t.branches[1:]
 	header := func() *pb.ResponseHeader {
@@ -158,35 +203,39 @@ func (t *txn) branch(r *pb.TxnRequest, before replkv.Revision) *pb.TxnResponse {
 		out := &pb.ResponseOp{}
 		switch op := op.Request.(type) {
 		case *pb.RequestOp_RequestTxn:
-			out.Response = &pb.ResponseOp_ResponseTxn{ResponseTxn: t.branch(op.RequestTxn, before)}
+			nested, err := t.branch(op.RequestTxn, before)
+			if err != nil {
+				return nil, err
+			}
+			out.Response = &pb.ResponseOp_ResponseTxn{ResponseTxn: nested}
 		case *pb.RequestOp_RequestRange:
-			read := t.reads[op.RequestRange]
-			if read == nil {
-				_, res := t.next()
-				count := res.Count
-				if fetchLimit(op.RequestRange) > 0 && !op.RequestRange.CountOnly {
-					_, all := t.next()
-					count = all.Count
-				}
-				read = rangeResponse(op.RequestRange, 0, res.Items, count)
+			read, err := t.nextRange(op.RequestRange)
+			if err != nil {
+				return nil, err
 			}
 			read.Header = header()
 			out.Response = &pb.ResponseOp_ResponseRange{ResponseRange: read}
 		case *pb.RequestOp_RequestPut:
-			_, res := t.next()
+			_, prev, err := t.nextWrite()
+			if err != nil {
+				return nil, err
+			}
 			put := &pb.PutResponse{Header: header()}
-			if op.RequestPut.PrevKv && len(res.Items) > 0 {
-				put.PrevKv = keyValue(res.Items[0])
+			if op.RequestPut.PrevKv && len(prev) > 0 {
+				put.PrevKv = prev[0]
 			}
 			out.Response = &pb.ResponseOp_ResponsePut{ResponsePut: put}
 		case *pb.RequestOp_RequestDeleteRange:
-			_, res := t.next()
+			deleted, prev, err := t.nextWrite()
+			if err != nil {
+				return nil, err
+			}
 			out.Response = &pb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: &pb.DeleteRangeResponse{
-				Header: header(), Deleted: res.Count, PrevKvs: keyValues(res.Items)}}
+				Header: header(), Deleted: deleted, PrevKvs: prev}}
 		}
 		resp.Responses = append(resp.Responses, out)
 	}
-	return resp
+	return resp, nil
 }
 
 // readOnly reports whether etcd considers the transaction read-only, which it never does if there
