@@ -21,9 +21,9 @@ import (
 // to v0.5.0 for indexes that a writer does not declare.
 //
 // Build returns immediately if no index is new or has marks, so you can call it whenever your
-// program starts, on any number of members. If it fails, call it again. If two records have the same value
-// in a new unique index, it drops that index again, and returns a *UniqueError. If a record cannot
-// be decoded, no new index becomes ready. Verify lists all these records.
+// program starts, on any number of members. If it fails, call it again. If two records have the same
+// value in a new unique index, it drops that index again, and returns a *UniqueError. If a record
+// cannot be decoded, no new index becomes ready. Verify lists all these records.
 //
 // A writer that does not declare an index only marks each record that it writes, and leaves the
 // record's old index rows behind. Build adds the marked records, except those that are marked while
