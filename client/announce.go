@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,14 +31,19 @@ var (
 	errNoRoom     = errors.New("the write has waited for memory on the member, which is receiving too many large values")
 )
 
+// announces reports whether a write of n bytes has to be announced.
+func (c *Client) announces(n int) bool {
+	if at := c.announceFailed.Load(); at != nil && time.Since(*at) < announcePause {
+		return false
+	}
+	return n > int(cmp.Or(c.announceAbove.Load(), announceBytes))
+}
+
 // announce returns once a write of n bytes may be sent. The member keeps the memory for it until end is
 // called. announce returns an error only if ctx has ended during the wait. After any other failure,
 // the write is sent anyway, and meets that failure itself if it concerns the write.
 func (w *writer) announce(ctx context.Context, n int) (end func(), _ *kv.Error) {
 	c := w.c
-	if at := c.announceFailed.Load(); at != nil && time.Since(*at) < announcePause {
-		return func() {}, nil
-	}
 	select {
 	case w.announced <- struct{}{}:
 	case <-ctx.Done():

@@ -22,6 +22,9 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
+// mediumBytes is too small to be announced to a member with few connections.
+const mediumBytes = 120_000
+
 var megabyte = make([]byte, 1_000_000)
 
 func set(ctx context.Context, c *client.Client) error { return errOf(c.Set(ctx, "large", megabyte)) }
@@ -29,7 +32,7 @@ func set(ctx context.Context, c *client.Client) error { return errOf(c.Set(ctx, 
 // slowWrites delays each large Write, and adds its size to g meanwhile.
 func slowWrites(g *gauge, delay time.Duration) grpc.ServerOption {
 	return grpc.ChainUnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-		if n := proto.Size(req.(proto.Message)); n >= len(megabyte) {
+		if n := proto.Size(req.(proto.Message)); n >= mediumBytes {
 			g.add(n)
 			defer g.add(-n)
 			time.Sleep(delay)
@@ -56,6 +59,25 @@ func TestLargeWritesTakeTurns(t *testing.T) {
 		var received gauge
 		single(t, slowWrites(&received, 2500*time.Millisecond)).crowd(30, 0, set).Wait()
 		if n := received.highest(); n > maxUploads || n < maxUploads/2 {
+			t.Errorf("the member has held %d bytes of requests, and has room for %d", n, maxUploads)
+		}
+	})
+}
+
+func TestMediumWritesOfManyClientsTakeTurns(t *testing.T) {
+	const clients = 250
+	synctest.Test(t, func(t *testing.T) {
+		var received gauge
+		s := single(t, slowWrites(&received, time.Second/10))
+		lone := s.client(0)
+		within(t, time.Second/10+roundTrip, "a lone client's Set", func() error { return errOf(lone.Set(t.Context(), "medium", megabyte[:mediumBytes])) })
+		s.crowd(clients, 0, func(ctx context.Context, c *client.Client) error {
+			if _, err := c.Set(ctx, "small", nil); err != nil {
+				return err
+			}
+			return errOf(c.Set(ctx, "medium", megabyte[:mediumBytes]))
+		}).Wait()
+		if n := received.highest(); n > maxUploads {
 			t.Errorf("the member has held %d bytes of requests, and has room for %d", n, maxUploads)
 		}
 	})

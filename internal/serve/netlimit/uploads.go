@@ -75,6 +75,21 @@ func HoldUpload(ctx context.Context, r *room.Room, n int, report func(UploadStat
 	return nil
 }
 
+// AnnounceAbove returns the size above which the client of a call should announce its requests, or 0
+// for the usual size. If each connection sends that much without asking, they take twice the room.
+func AnnounceAbove(ctx context.Context, r *room.Room) int {
+	const least, usual = 32 << 10, 128 << 10
+	call := callOf(ctx)
+	if call == nil || r == nil {
+		return 0
+	}
+	share := 2 * r.Bytes() / int(max(1, call.conn.owner.open.Load()))
+	if share >= usual {
+		return 0
+	}
+	return max(share, least)
+}
+
 // uploadStill returns for how long the server has waited for the client in vain. While a handler
 // works on a large request, it is the client that waits.
 func (c *conn) uploadStill(since int64) time.Duration {

@@ -107,6 +107,9 @@ func New(cfg Config) *Room {
 	}
 }
 
+// Bytes returns Config.Bytes.
+func (r *Room) Bytes() int { return r.cfg.Bytes }
+
 // home returns the lane for a transfer of n bytes.
 func (r *Room) home(n int) *lane {
 	if n <= Medium {

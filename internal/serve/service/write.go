@@ -12,6 +12,7 @@ import (
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/session"
+	"github.com/replkv/replkv/internal/serve/netlimit"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -35,7 +36,9 @@ func (s *kvServer) Write(ctx context.Context, req *replkvv1.WriteRequest) (*repl
 	if len(done) != len(b.Writes) {
 		return nil, writeError("Write", fmt.Errorf("%w: the batch has %d results for %d operations", kv.ErrCorrupt, len(done), len(b.Writes)))
 	}
-	return writeResponse(b, done), nil
+	res := writeResponse(b, done)
+	res.AnnounceAbove = uint32(netlimit.AnnounceAbove(ctx, s.uploads))
+	return res, nil
 }
 
 func batchOf(req *replkvv1.WriteRequest) (*session.RemoteBatch, error) {
