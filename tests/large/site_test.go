@@ -23,7 +23,7 @@ import (
 
 const (
 	// container has room for 16 large answers and 8 MiB of uploads, besides the express lanes.
-	container  = 256 << 20
+	container  = 512 << 20
 	maxAnswers = 16 + 4
 	maxUploads = (8 + 3) << 20
 

@@ -5,15 +5,8 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/serve/netlimit"
-	"github.com/replkv/replkv/internal/serve/room"
 	"github.com/replkv/replkv/kv"
 )
-
-// NewUploads returns the room for the announced requests of a member with this budget of memory. All
-// its lanes together stay below maxInFlight, so that the member refuses no request that it has granted.
-func NewUploads(budget, maxInFlight int64) *room.Room {
-	return room.New(room.Config{Bytes: int(min(max(budget/16, 4<<20), maxInFlight/2, 64<<20))})
-}
 
 var uploadStates = map[netlimit.UploadState]replkvv1.AnnounceResponse_State{
 	netlimit.Waiting:   replkvv1.AnnounceResponse_STATE_WAITING,

@@ -12,12 +12,6 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// NewAnswers returns the room for the large answers of a member with this budget of memory. At its
-// largest, it stays below the size of the unread responses at which a listener closes connections.
-func NewAnswers(budget int64) *room.Room {
-	return room.New(room.Config{Bytes: int(min(max(budget/8, 4<<20), 104<<20))})
-}
-
 // withRoom is a Backend whose reads return a large value only once the call's next message has room
 // for it. Without room, they drop the value, wait, and read it again. withRoom lies below the checks
 // of rights and the audit log, so those see each call once.
