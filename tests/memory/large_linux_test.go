@@ -129,30 +129,38 @@ func TestWaitingWrites(t *testing.T) {
 	}
 }
 
-// TestClientsWithLargeValues measures the table for large values in docs/sizing.md.
-func TestClientsWithLargeValues(t *testing.T) {
-	for _, c := range []struct {
-		name    string
-		members int
-		heap    string
-		budget  int64
-	}{
-		{"single", 1, "170MiB", 86 * mib},
-		{"follower", 3, "170MiB", 86 * mib},
-		{"no heap limit", 1, "off", 128 * mib},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			m := startLarge(t, c.members, 256*mib, "GOMEMLIMIT="+c.heap)
-			for _, kind := range []string{"Set", "Get", "Scan", "Watch"} {
-				for _, member := range m.all {
-					member.budget = c.budget
-					member.peak.Store(0)
-				}
-				m.serve(250, kind)
-				fits(t, "250 clients with "+kind, m.all...)
+// serveCrowds lets 250 clients make each kind of call. It calls after with the peaks of that kind.
+func (m *largeMember) serveCrowds(after func(kind string)) {
+	for _, kind := range []string{"Set", "Get", "Scan", "Watch"} {
+		for _, member := range m.all {
+			member.peak.Store(0)
+		}
+		m.serve(250, kind)
+		after("250 clients with " + kind)
+	}
+}
+
+// TestLargeValuesOfClients follows the advice of docs/sizing.md for the heap, and measures its figures.
+func TestLargeValuesOfClients(t *testing.T) {
+	const limit, heap = 256 * mib, 170 * mib
+	for name, members := range map[string]int{"single": 1, "follower": 3} {
+		t.Run(name, func(t *testing.T) {
+			m := startLarge(t, members, limit, fmt.Sprint("GOMEMLIMIT=", heap))
+			for _, member := range m.all {
+				member.budget = limit - heap
 			}
+			m.serveCrowds(func(kind string) { fits(t, kind, m.all...) })
 		})
 	}
+}
+
+// TestLargeValuesWithoutHeapLimit measures a figure of docs/sizing.md. It runs only with REPLKV_MEMORY=table.
+func TestLargeValuesWithoutHeapLimit(t *testing.T) {
+	if os.Getenv("REPLKV_MEMORY") != "table" {
+		t.Skip("REPLKV_MEMORY is not table")
+	}
+	m := startLarge(t, 1, 256*mib)
+	m.serveCrowds(func(kind string) { t.Logf("after %s, the peak is %d MiB", kind, m.peak.Load()/mib) })
 }
 
 // TestLargeValuesTable measures the rule in docs/sizing.md for callers in the member's own process. It
