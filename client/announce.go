@@ -58,14 +58,15 @@ func (w *writer) announce(ctx context.Context, n int) (end func(), _ *kv.Error) 
 	}
 	err := c.round(ctx, "Announce", reads, a.ask)
 	e, failed := errors.AsType[*kv.Error](err)
+	deadline, _ := ctx.Deadline()
 	switch {
 	case !failed:
 		go a.follow()
-	case ctx.Err() != nil:
+	case ctx.Err() != nil || !time.Now().Before(deadline): // the member's answer can beat ctx's timer
 		end()
 		e.Op = "" // each caller sets the name of its own operation
 		if a.waiting {
-			e.Err = fmt.Errorf("%w: %w", ended(ctx), errNoRoom)
+			e.Err = fmt.Errorf("%w: %w", cmp.Or(ended(ctx), context.DeadlineExceeded), errNoRoom)
 		}
 		return nil, e
 	case a.ignored || isRefusal(e):

@@ -18,6 +18,8 @@ import (
 type otherSide struct {
 	streams atomic.Uint32 // 0 if there is no limit
 	addr    atomic.Value  // a string
+
+	received atomic.Int64 // bytes on all its connections; see link.congested
 }
 
 func (o *otherSide) allows(streams int) bool {
@@ -41,17 +43,19 @@ func (n notingCreds) ClientHandshake(ctx context.Context, name string, raw net.C
 		return nil, nil, err
 	}
 	n.other.addr.Store(fmt.Sprint(raw.RemoteAddr()))
-	return &notingConn{Conn: conn, limit: &n.other.streams}, info, nil
+	return &notingConn{Conn: conn, received: &n.other.received, limit: &n.other.streams}, info, nil
 }
 
 type notingConn struct {
 	net.Conn
-	limit *atomic.Uint32 // nil after the first frame
-	first []byte         // what has arrived of that
+	received *atomic.Int64
+	limit    *atomic.Uint32 // nil after the first frame
+	first    []byte         // what has arrived of that
 }
 
 func (c *notingConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
+	c.received.Add(int64(n))
 	if c.limit != nil {
 		c.first = append(c.first, b[:n]...)
 		if most, known := announcedStreams(c.first); known {

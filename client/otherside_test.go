@@ -30,7 +30,7 @@ func TestStreamLimitIsNoted(t *testing.T) {
 		for _, pieces := range []func(io.Reader) io.Reader{iotest.OneByteReader, iotest.DataErrReader} {
 			limit := new(atomic.Uint32)
 			limit.Store(7) // of an earlier connection
-			got, err := io.ReadAll(&notingConn{Conn: readingConn{from: pieces(bytes.NewBufferString(sent))}, limit: limit})
+			got, err := io.ReadAll(&notingConn{Conn: readingConn{from: pieces(bytes.NewBufferString(sent))}, received: new(atomic.Int64), limit: limit})
 			if err != nil || string(got) != sent || limit.Load() != want {
 				t.Errorf("%q: read %q, %v, with the limit %d, want %d", sent, got, err, limit.Load(), want)
 			}

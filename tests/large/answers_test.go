@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/stats"
 
 	"github.com/replkv/replkv"
+	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/kv"
 )
@@ -78,7 +79,7 @@ func TestLargeAnswersTakeTurns(t *testing.T) {
 					}
 					return err
 				})
-				time.Sleep(time.Second / 2)
+				time.Sleep(time.Second / 3)
 				if n := encoded.highest(); n > maxAnswers || n < maxAnswers/2 {
 					t.Errorf("the member has encoded %d answers, and has room for %d", n, maxAnswers)
 				}
@@ -116,7 +117,7 @@ func TestSmallReadsDoNotWaitForRoom(t *testing.T) {
 		}
 		c := s.client(valueBytes)
 		must(t, get(ctx, c))
-		defer s.crowd(40, valueBytes/3, get).Wait()
+		defer s.crowd(60, valueBytes/3, get).Wait()
 		time.Sleep(time.Second / 10)
 		within(t, time.Second/2, "GetMany", func() error {
 			items, err := c.GetMany(ctx, keys...)
@@ -182,8 +183,13 @@ func TestLeftScansKeepNoRoom(t *testing.T) {
 		s := single(t)
 		s.fill(4)
 		c := s.client(0)
-		for range 3 * maxAnswers {
-			within(t, 20*roundTrip, "a Scan", func() error { return errOf(reads["Scan"](t.Context(), c)) })
+		for i := range 6 * maxAnswers {
+			within(t, 20*roundTrip, "a Scan", func() error {
+				for _, err := range c.Scan(t.Context(), kv.Prefix("large/"), kv.Limit(2*(i/maxAnswers%2))) {
+					return err
+				}
+				return kv.ErrNotFound
+			})
 		}
 	})
 }
@@ -249,5 +255,91 @@ func TestGetThatWaitsKeepsItsRevision(t *testing.T) {
 			}
 			return err
 		}).Wait()
+	})
+}
+
+// Streams that nobody reads take the connection's share of the room. Its small answers must not pass
+// for their progress.
+func TestPausedStreamsHoldUpNoCallOfTheirConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, ctx := single(t), t.Context()
+		s.fill(1)
+		must(t, errOf(s.DB(0).Set(ctx, "medium", make([]byte, 8000))))
+		plain := s.plain(grpc.WithStaticStreamWindowSize(64<<10), grpc.WithStaticConnWindowSize(16<<20))
+		defer chatter(t, func(ctx context.Context) error {
+			return errOf(plain.Get(ctx, &replkvv1.GetRequest{Key: []byte("medium")}))
+		})()
+		for range 2 * maxAnswers {
+			must(t, errOf(plain.Scan(ctx, &replkvv1.ScanRequest{Range: &replkvv1.Range{From: []byte("large/"), To: []byte("large0")}})))
+		}
+		synctest.Wait()
+		within(t, time.Second/2, "a Get", func() error { return errOf(plain.Get(ctx, &replkvv1.GetRequest{Key: []byte(keyOf(0))})) })
+	})
+}
+
+// The queue is longer than the deadline allows. The room has 48 places, and each answer takes 4 s.
+func TestOverloadedRoomServesWhatItCan(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := single(t)
+		s.fill(1)
+		var served atomic.Int64
+		s.crowd(150, valueBytes/4, func(_ context.Context, c *client.Client) error {
+			for began := time.Now(); time.Since(began) < 40*time.Second; {
+				if get(t.Context(), c) == nil && time.Since(began) > 20*time.Second {
+					served.Add(1)
+				}
+			}
+			return nil
+		}).Wait()
+		if n := served.Load(); n < 48*20/4 {
+			t.Errorf("%d Gets have succeeded after the first 20 s", n)
+		}
+	})
+}
+
+// The last watches wait for much longer than a client waits for a silent member.
+func TestWatchesThatWaitStayAlive(t *testing.T) {
+	const clients = 150
+	synctest.Test(t, func(t *testing.T) {
+		var begun atomic.Int64
+		s := single(t, grpc.ChainStreamInterceptor(func(srv any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
+			begun.Add(1)
+			return next(srv, stream)
+		}))
+		s.fill(1)
+		s.crowd(clients, valueBytes/3, func(ctx context.Context, c *client.Client) error { return errOf(reads["Watch"](ctx, c)) }).Wait()
+		if begun.Load() != clients {
+			t.Errorf("%d clients have begun %d watches", clients, begun.Load())
+		}
+	})
+}
+
+func TestSlowDownloadEnds(t *testing.T) {
+	for _, takes := range []time.Duration{4 * time.Second, 8 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			s := single(t)
+			s.fill(1)
+			c := s.client(valueBytes / int(takes.Seconds()))
+			within(t, takes+time.Second, "the Get", func() error { return get(t.Context(), c) })
+			if s.dials.Load() != 1 {
+				t.Errorf("the client has needed %d connections", s.dials.Load())
+			}
+		})
+	}
+}
+
+// The member keeps sending the answers to local reads.
+func TestClientLeavesMemberWithoutQuorum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, ctx := newSite(t, 3, nil), t.Context()
+		s.Lead(1)
+		s.serve(0, replkv.AllowAll())
+		s.serve(1, replkv.AllowAll())
+		c := s.client(0, 0, 1)
+		must(t, errOf(c.Set(ctx, keyOf(0), valueOf(0))))
+		must(t, get(ctx, c))
+		s.Partition([]int{0}, []int{1, 2})
+		defer chatter(t, func(ctx context.Context) error { return errOf(c.Get(ctx, keyOf(0), kv.Local())) })()
+		within(t, 2100*time.Millisecond, "a Get", func() error { return get(ctx, c) }) // a second until the probe, and one for its answer
 	})
 }

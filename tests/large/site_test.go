@@ -11,9 +11,11 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/stats"
 
 	"github.com/replkv/replkv"
+	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/testkit/cluster"
@@ -22,7 +24,8 @@ import (
 )
 
 const (
-	// container has room for 16 large answers and 8 MiB of uploads, besides the express lanes.
+	// container has room for 16 large answers and 8 MiB of uploads, besides the express lanes. Transfers
+	// that take more than half a second get twice as much again.
 	container  = 512 << 20
 	maxAnswers = 16 + 4
 	maxUploads = (8 + 3) << 20
@@ -94,6 +97,15 @@ func (s *site) client(rate int, members ...int) *client.Client {
 	return c
 }
 
+// plain returns gRPC's generated client, on a new connection to member 0.
+func (s *site) plain(opts ...grpc.DialOption) replkvv1.KVClient {
+	opts = append(opts, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithContextDialer(s.net.Dialer("plain")))
+	conn, err := grpc.NewClient("passthrough:///"+hostOf(0)+":1", opts...)
+	must(s.t, err)
+	s.t.Cleanup(func() { conn.Close() })
+	return replkvv1.NewKVClient(conn)
+}
+
 // crowd lets n new clients make a call at the same moment. The caller must wait for them.
 func (s *site) crowd(n, rate int, call func(context.Context, *client.Client) error) *sync.WaitGroup {
 	clients := make([]*client.Client, n)
@@ -138,6 +150,23 @@ func within(t *testing.T, limit time.Duration, what string, call func() error) {
 	began := time.Now()
 	if err := call(); err != nil || time.Since(began) > limit {
 		t.Errorf("%s has returned %v after %v, but must succeed within %v", what, err, time.Since(began), limit)
+	}
+}
+
+// chatter makes a small call 30 times a second, until stop is called.
+func chatter(t *testing.T, call func(context.Context) error) (stop func()) {
+	var stopped atomic.Bool
+	var running sync.WaitGroup
+	running.Go(func() {
+		for ; !stopped.Load(); time.Sleep(time.Second / 30) {
+			if err := call(t.Context()); err != nil {
+				t.Errorf("a small call: %v", err)
+			}
+		}
+	})
+	return func() {
+		stopped.Store(true)
+		running.Wait()
 	}
 }
 

@@ -12,7 +12,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
@@ -101,7 +100,7 @@ func TestOthersPassSlowWriters(t *testing.T) {
 		s, ctx := single(t), t.Context()
 		fast, slow := s.client(0), s.client(len(megabyte))
 		must(t, set(ctx, slow))
-		defer s.crowd(16, len(megabyte)/4, set).Wait()
+		defer s.crowd(32, len(megabyte)/4, set).Wait()
 		time.Sleep(time.Second / 10)
 		within(t, 20*roundTrip, "a fast client's large Set", func() error { return set(ctx, fast) })
 
@@ -124,10 +123,7 @@ func TestOthersPassSlowWriters(t *testing.T) {
 
 // announce calls Announce on a new connection, and returns its first message.
 func (s *site) announce(bytes uint64) (replkvv1.KVClient, *replkvv1.AnnounceResponse, error) {
-	conn, err := grpc.NewClient("passthrough:///"+hostOf(0)+":1", grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithContextDialer(s.net.Dialer("plain")))
-	must(s.t, err)
-	s.t.Cleanup(func() { conn.Close() })
-	plain := replkvv1.NewKVClient(conn)
+	plain := s.plain()
 	stream, err := plain.Announce(s.t.Context(), &replkvv1.AnnounceRequest{Bytes: bytes})
 	must(s.t, err)
 	res, err := stream.Recv()
@@ -233,4 +229,20 @@ func TestLargeWriteLeavesSilentMember(t *testing.T) {
 			within(t, after+5*time.Second, "the Set", func() error { return set(t.Context(), c) })
 		})
 	}
+}
+
+// A proxy passes the first attempt to a member that is cut off, while other calls of the client get through.
+func TestLargeWriteIsResentBesideOtherCalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var lost atomic.Bool
+		c := single(t, grpc.ChainUnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+			if proto.Size(req.(proto.Message)) >= len(megabyte) && !lost.Swap(true) {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			return next(ctx, req)
+		})).client(0)
+		defer chatter(t, func(ctx context.Context) error { return errOf(c.Set(ctx, "small", megabyte[:4000])) })()
+		within(t, 5*time.Second, "the Set", func() error { return set(t.Context(), c) })
+	})
 }

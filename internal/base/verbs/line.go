@@ -194,10 +194,14 @@ func (ls *Lines) holderAppliedLocked(l *line, succeeded bool) {
 	}
 }
 
-// mayRunAgain reports whether a holder that has just lost keeps the turn.
+// mayRunAgain reports whether a holder that has just lost keeps the turn. Its lost runs may take no
+// longer than those of the next Update could, so that a slow Update does not hold up fast ones.
 func (l *line) mayRunAgain() bool {
-	runs := l.lost + 1
-	return runs < runsInTurn && time.Duration(runs)*l.run < maxRun
+	runs, limit := l.lost+1, maxRun
+	if len(l.waiting) > 0 {
+		limit = min(limit, runsInTurn*l.waiting[0].run+lastPause)
+	}
+	return runs < runsInTurn && time.Duration(runs)*l.run < limit
 }
 
 func (ls *Lines) outsiderAppliedLocked(l *line, succeeded bool) {

@@ -229,3 +229,14 @@ func TestUpdateAsksForContendedKey(t *testing.T) {
 		})
 	}
 }
+
+func TestSlowHolderThatLosesGivesWayToFastOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lt := newLineTest(t)
+		lt.ask(t.Context(), "slow", TurnRequest{Key: "k", Run: 50 * lineRun})
+		lt.queue("a")
+		lt.want("slow1")
+		lt.Applied(holderTxn(1), false, 2)
+		lt.want("a2")
+	})
+}

@@ -4,7 +4,10 @@ package budget
 type Remote struct {
 	Answers int // bytes that are being sent
 	Uploads int // bytes that are arriving, or being written. Each takes about twice the memory of an answer's
-	Reads   int // how many reads may load values of unknown size at a time
+	// These are added for transfers that turn out to be slow, and so make little garbage.
+	SlowAnswers int
+	SlowUploads int
+	Reads       int // how many reads may load values of unknown size at a time
 }
 
 // Remote returns the sizes in this process. They are twice as large if the heap has a limit, because
@@ -14,11 +17,16 @@ func (p Process) Remote(maxInFlight int64) Remote {
 	if p.Limited {
 		bytes *= 2
 	}
+	// With the express lane, the answers stay below the unread responses at which a listener closes connections.
+	// With all lanes, the uploads stay below maxInFlight, so that no write is refused after its wait.
+	maxAnswers, maxUploads := int64(104*mib), min(64*mib, maxInFlight/2)
+	answers := min(max(bytes, 4*mib), maxAnswers)
+	uploads := min(max(bytes/2, 4*mib), maxUploads)
 	return Remote{
-		// With the express lane, this stays below the unread responses at which a listener closes connections.
-		Answers: int(min(max(bytes, 4*mib), 104*mib)),
-		// With the other lanes, this stays below maxInFlight, so that no write is refused after its wait.
-		Uploads: int(min(max(bytes/2, 4*mib), 64*mib, maxInFlight/2)),
-		Reads:   int(min(max(bytes/(2*mib), 4), 256)),
+		Answers:     int(answers),
+		Uploads:     int(uploads),
+		SlowAnswers: int(min(2*answers, maxAnswers-answers)),
+		SlowUploads: int(min(2*uploads, maxUploads-uploads)),
+		Reads:       int(min(max(bytes/(2*mib), 4), 256)),
 	}
 }

@@ -24,7 +24,7 @@ import (
 // Config configures a Reader.
 type Config struct {
 	ElectionTimeout time.Duration
-	RemoteReads     int // how many reads of remote clients may hold a remote.Slot
+	RemoteReads     int // how many reads of remote clients may hold a remote.Slot while values are large
 
 	Calls   *call.Calls
 	Dir     *datadir.Dir
@@ -57,7 +57,7 @@ type Reader struct {
 	LeaseLists wait.Slots // see maxLeaseLists
 	LongReads  wait.Slots // for read-only transactions; see store/longread.go
 
-	remoteReads wait.Slots // see valuesFromState
+	remoteSlots *remoteSlots
 }
 
 // New returns the Reader of a member.
@@ -68,7 +68,7 @@ func New(cfg Config) *Reader {
 		LeaseLists: make(wait.Slots, maxLeaseLists),
 		LongReads:  wait.ProcessorSlots(),
 
-		remoteReads: make(wait.Slots, cfg.RemoteReads),
+		remoteSlots: newRemoteSlots(cfg.RemoteReads),
 	}
 }
 

@@ -3,8 +3,6 @@ package netlimit
 import (
 	"context"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/replkv/replkv/internal/serve/room"
@@ -19,6 +17,11 @@ const (
 	SmallAnswer = smallResponse
 	// answerStall is for how long a client that holds room may read nothing while others wait.
 	answerStall = time.Second
+	// ownStall replaces it for a client that has much of the room. The client may be a loop that has
+	// paused its streams until another call returns.
+	ownStall = 100 * time.Millisecond
+	// answerCheck is how often the progress of an answer is checked.
+	answerCheck = 50 * time.Millisecond
 	// streamAhead is how much of a message may be unwritten when the stream goes on with the next.
 	streamAhead = 64 << 10
 )
@@ -41,9 +44,14 @@ func AnswersOf(ctx context.Context, r *room.Room) Answers {
 // Limited reports whether any message can have to wait.
 func (a Answers) Limited() bool { return a.call != nil }
 
+// Pending reports whether large answers on the call's connection wait for room, or hold some.
+func (a Answers) Pending() bool {
+	return a.call != nil && (a.call.conn.awaiting.Load() > 0 || a.call.conn.outgoing.busy.Load())
+}
+
 // hold returns the room of the call's next message.
 func (a Answers) hold() *room.Hold {
-	if a.call == nil {
+	if a.call == nil || a.call.ended.Load() {
 		return nil
 	}
 	hold := a.call.next.Load()
@@ -68,7 +76,41 @@ func (a Answers) Await(ctx context.Context, n int) error {
 	if err := a.AwaitWritten(ctx); err != nil {
 		return err
 	}
+	if a.call != nil {
+		a.call.conn.awaiting.Add(1)
+		defer a.call.conn.awaiting.Add(-1)
+	}
 	return a.hold().Await(ctx, int(bufferBytes(int64(n))))
+}
+
+// AwaitAlive is like Await, and calls alive after each period of the wait. alive may send a small message.
+func (a Answers) AwaitAlive(ctx context.Context, n int, period time.Duration, alive func() error) error {
+	if err := a.AwaitWritten(ctx); err != nil || a.Fits(n) {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	hold := a.room.Hold(&a.call.conn.downloader) // not in call.next, where the small messages would take it
+	granted := make(chan error, 1)
+	go func() {
+		err := hold.Await(ctx, int(bufferBytes(int64(n))))
+		hold.Watch(answerStall, func(room.Demand) { hold.Forfeit() }) // alive may be waiting for the client
+		granted <- err
+	}()
+	for {
+		select {
+		case err := <-granted:
+			a.call.next.Swap(hold).Release()
+			return err
+		case <-time.After(period):
+		}
+		if err := alive(); err != nil {
+			cancel()
+			<-granted
+			hold.Release()
+			return err
+		}
+	}
 }
 
 // AwaitWritten waits until the connection has nearly written the stream's last message. So a stream
@@ -79,12 +121,12 @@ func (a Answers) AwaitWritten(ctx context.Context) error {
 		return nil
 	}
 	c, at := a.call.conn, a.call.writtenAt.Load()-streamAhead
-	if c.out.bytes.Load() >= at {
+	if c.outgoing.written.Load() >= at {
 		return nil
 	}
 	m := &mark{at: at, reached: make(chan struct{})}
 	c.outgoing.change(func(o *outgoing) { o.marks = append(o.marks, m) })
-	c.outgoing.advance(0, c.out.bytes.Load())
+	c.outgoing.advance(c.owner, 0)
 	defer c.outgoing.change(func(o *outgoing) { o.marks = slices.DeleteFunc(o.marks, func(x *mark) bool { return x == m }) })
 	for stalled := time.After(answerStall); ; {
 		select {
@@ -93,7 +135,7 @@ func (a Answers) AwaitWritten(ctx context.Context) error {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-stalled:
-			if c.out.bytes.Load() == a.call.sendingAt.Load() { // the call may be on another connection; see find
+			if c.outgoing.written.Load() == a.call.sendingAt.Load() { // the call may be on another connection; see find
 				return nil
 			}
 		}
@@ -103,17 +145,21 @@ func (a Answers) AwaitWritten(ctx context.Context) error {
 // handOver passes the room of a message of n bytes on the wire from the handler to the connection.
 func (c *call) handOver(n int64) {
 	conn := c.conn
-	c.sendingAt.Store(conn.out.bytes.Load())
+	c.sendingAt.Store(conn.outgoing.written.Load())
 	hold := c.next.Swap(nil)
 	if hold == nil {
+		conn.outgoing.addOther(n)
 		return
 	}
 	began := conn.owner.now()
-	hold.Watch(checkEvery, func() {
-		if conn.out.still(conn.owner, began) >= answerStall {
-			hold.Forfeit()
-			conn.outgoing.release(func(a *answer) bool { return a.hold == hold })
+	hold.Watch(answerCheck, func(demand room.Demand) {
+		still := time.Duration(conn.owner.now() - max(began, conn.outgoing.moved.Load()))
+		if still < answerStall && (still < ownStall || !demand.Own) {
+			hold.StepAside()
+			return
 		}
+		hold.Forfeit()
+		conn.outgoing.release(func(a *answer) bool { return a.hold == hold })
 	})
 	conn.outgoing.change(func(o *outgoing) {
 		if o.closed {
@@ -126,79 +172,3 @@ func (c *call) handOver(n int64) {
 
 // handled gives back the room of a message that the handler has not sent.
 func (c *call) handled() { c.next.Swap(nil).Release() }
-
-// outgoing is what waits for a connection's writes.
-type outgoing struct {
-	busy atomic.Bool // whether there are answers or marks
-
-	mu      sync.Mutex // protects the fields below
-	answers []*answer  // the oldest first
-	marks   []*mark
-	closed  bool
-}
-
-// answer is a message that holds room.
-type answer struct {
-	call *call
-	hold *room.Hold
-	left int64 // bytes that have not been written
-}
-
-// A mark is reached once the connection has written so many bytes.
-type mark struct {
-	at      int64
-	reached chan struct{}
-}
-
-func (o *outgoing) change(fn func(*outgoing)) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	fn(o)
-	o.busy.Store(len(o.answers)+len(o.marks) > 0)
-}
-
-// advance records that n more bytes have been written, and total in all. It credits them to the
-// oldest answers. gRPC interleaves the answers of a connection, so those can take up to twice their room.
-func (o *outgoing) advance(n, total int64) {
-	if !o.busy.Load() {
-		return
-	}
-	o.change(func(o *outgoing) {
-		for len(o.answers) > 0 && o.answers[0].left <= n {
-			n -= o.answers[0].left
-			o.answers[0].hold.Release()
-			o.answers = slices.Delete(o.answers, 0, 1)
-		}
-		if len(o.answers) > 0 {
-			o.answers[0].left -= n
-		}
-		o.marks = slices.DeleteFunc(o.marks, func(m *mark) bool {
-			if m.at <= total {
-				close(m.reached)
-			}
-			return m.at <= total
-		})
-	})
-}
-
-// release gives back the room of the answers that match.
-func (o *outgoing) release(match func(*answer) bool) {
-	if !o.busy.Load() {
-		return
-	}
-	o.change(func(o *outgoing) {
-		o.answers = slices.DeleteFunc(o.answers, func(a *answer) bool {
-			if !match(a) {
-				return false
-			}
-			a.hold.Release()
-			return true
-		})
-	})
-}
-
-// close gives back the room of all answers, including later ones.
-func (o *outgoing) close() {
-	o.change(func(o *outgoing) { o.closed = true })
-	o.release(func(*answer) bool { return true })
-}

@@ -2,6 +2,7 @@ package netlimit
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/replkv/replkv/internal/serve/room"
@@ -17,8 +18,9 @@ const (
 	uploadStall = 2 * time.Second
 	// uploadIdle is for how long it may do so otherwise.
 	uploadIdle = 10 * time.Second
-	// checkEvery is how often the progress of a transfer is checked.
-	checkEvery = 250 * time.Millisecond
+	// uploadStep is how many bytes count as progress, and uploadCheck how often that is checked.
+	uploadStep  = 16 << 10
+	uploadCheck = 250 * time.Millisecond
 )
 
 // UploadState is what a client learns about the request that it has announced.
@@ -27,7 +29,7 @@ type UploadState uint8
 const (
 	Waiting   UploadState = iota + 1 // there is no room yet
 	Granted                          // the client may send
-	Receiving                        // more bytes have arrived on its connection
+	Receiving                        // more bytes of an incomplete request have arrived on its connection
 )
 
 // HoldUpload waits for room for a request of n bytes, and keeps it until ctx is done or the client
@@ -48,31 +50,65 @@ func HoldUpload(ctx context.Context, r *room.Room, n int, report func(UploadStat
 			return err
 		}
 	}
-	granted := c.owner.now()
-	hold.Watch(checkEvery, func() {
-		if c.uploadStill(granted) >= uploadStall {
+	u := &upload{conn: c, seen: c.unfinished.size()}
+	u.active.Store(c.owner.now())
+	hold.Watch(uploadCheck, func(room.Demand) {
+		switch {
+		case c.largeRequests.Load() > 0:
+		case u.still() >= uploadStall:
 			hold.Forfeit()
+		default:
+			hold.StepAside()
 		}
 	})
 	if err := report(Granted); err != nil {
 		return err
 	}
-	tick := time.NewTicker(checkEvery)
+	tick := time.NewTicker(uploadCheck)
 	defer tick.Stop()
-	for seen := c.in.bytes.Load(); c.uploadStill(granted) < uploadIdle; {
+	for u.still() < uploadIdle {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return nil
 		}
-		if arrived := c.in.bytes.Load(); arrived-seen >= flowStep {
-			seen = arrived
+		if u.grew() {
 			if err := report(Receiving); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// upload follows the incomplete requests of a connection that holds room. Complete ones do not count,
+// because they may be other calls.
+type upload struct {
+	conn   *conn
+	seen   int64        // their size when they last grew, or the lowest since
+	active atomic.Int64 // when that was
+}
+
+// grew reports whether the incomplete requests have grown by uploadStep.
+func (u *upload) grew() bool {
+	size := u.conn.unfinished.size()
+	if size < u.seen+uploadStep {
+		u.seen = min(u.seen, size)
+		return false
+	}
+	u.seen = size
+	u.active.Store(u.conn.owner.now())
+	return true
+}
+
+// still returns for how long the server has waited for the client in vain. While a handler works on a
+// large request, it is the client that waits.
+func (u *upload) still() time.Duration {
+	c := u.conn
+	if c.largeRequests.Load() > 0 {
+		return 0
+	}
+	return time.Duration(c.owner.now() - max(u.active.Load(), c.largeHandled.Load()))
 }
 
 // AnnounceAbove returns the size above which the client of a call should announce its requests, or 0
@@ -90,20 +126,11 @@ func AnnounceAbove(ctx context.Context, r *room.Room) int {
 	return max(share, least)
 }
 
-// uploadStill returns for how long the server has waited for the client in vain. While a handler
-// works on a large request, it is the client that waits.
-func (c *conn) uploadStill(since int64) time.Duration {
-	if c.largeRequests.Load() > 0 {
-		return 0
-	}
-	return c.in.still(c.owner, since)
-}
-
 // handleLarge records that a handler works on a large request, until done is called.
 func (c *conn) handleLarge() (done func()) {
 	c.largeRequests.Add(1)
 	return func() {
-		c.in.moved.Store(c.owner.now())
+		c.largeHandled.Store(c.owner.now())
 		c.largeRequests.Add(-1)
 	}
 }

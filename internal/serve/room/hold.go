@@ -5,6 +5,9 @@ import (
 	"time"
 )
 
+// maxRecent limits Room.recent, so that one very slow client does not reverse the order for long.
+const maxRecent = 8 * time.Second
+
 // Hold is one transfer's share of a Room. One goroutine at a time may enlarge it, and any may
 // release it. A nil *Hold has no limit.
 type Hold struct {
@@ -13,10 +16,19 @@ type Hold struct {
 	deadline time.Time // for all its waits together
 
 	// room.mu protects these.
-	lane  *lane // valid while bytes is not 0
-	bytes int
-	began time.Time   // of the transfer; zero before Watch
-	check *time.Timer // nil unless the hold is watched
+	lane   *lane // valid while bytes is not 0
+	bytes  int
+	due    time.Time   // the deadline of the transfer; zero if it has none, or has not waited
+	began  time.Time   // of the transfer; valid while it is watched
+	check  *time.Timer // nil unless the hold is watched
+	period time.Duration
+	wanted func(Demand)
+}
+
+// Demand says who waits for the room of a Hold.
+type Demand struct {
+	Any bool // whether a transfer waits
+	Own bool // whether the hold's client has so much that it may be waiting for itself
 }
 
 // Hold returns an empty Hold for a transfer of c.
@@ -95,6 +107,7 @@ func (h *Hold) Await(ctx context.Context, n int) error {
 		late = time.After(time.Until(h.deadline))
 	}
 	r.mu.Lock()
+	h.due, _ = ctx.Deadline()
 	w := r.enqueueLocked(h, r.counted(n))
 	r.mu.Unlock()
 	err := ErrFull
@@ -125,41 +138,51 @@ func (h *Hold) Fill(ctx context.Context, read func() (need int, _ error)) error 
 }
 
 // Watch says that the transfer now depends on the client. Until Rest or Release, it calls wanted
-// after each period that ends while others wait for the hold's room. wanted should call Forfeit if
-// the client has stalled. A further call of Watch begins a new period.
-func (h *Hold) Watch(period time.Duration, wanted func()) {
+// after each period that ends while another transfer waits for the hold's room. wanted should call
+// Forfeit if the client has stalled, and may call StepAside. A further call of Watch begins a new period.
+func (h *Hold) Watch(period time.Duration, wanted func(Demand)) {
 	if h == nil {
 		return
 	}
-	r := h.room
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	h.room.mu.Lock()
+	defer h.room.mu.Unlock()
 	if h.bytes == 0 {
 		return
 	}
-	if h.began.IsZero() {
-		h.began = time.Now()
-	}
+	h.period = period
+	h.wanted = wanted
 	if h.check != nil {
 		h.check.Reset(period)
 		return
 	}
-	h.check = time.AfterFunc(period, func() {
-		if h.recheck(period) {
-			wanted()
-		}
-	})
+	h.began = time.Now()
+	h.check = time.AfterFunc(period, h.recheck)
 }
 
-// recheck begins the next period, and reports whether others wait for the hold's room.
-func (h *Hold) recheck(period time.Duration) bool {
+// recheck ends a period, and begins the next.
+func (h *Hold) recheck() {
+	var demand Demand
 	h.room.mu.Lock()
-	defer h.room.mu.Unlock()
-	if h.check == nil {
-		return false
+	if h.check != nil {
+		h.check.Reset(h.period)
+		demand = h.room.demandLocked(h)
 	}
-	h.check.Reset(period)
-	return h.room.wantedLocked(h)
+	wanted := h.wanted
+	h.room.mu.Unlock()
+	if demand.Any {
+		wanted(demand)
+	}
+}
+
+// StepAside moves a watched hold into the lane for slow transfers, if it is slow and that has room.
+func (h *Hold) StepAside() {
+	r := h.room
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if h.check != nil && h.lane != &r.slow && time.Since(h.began) > 2*fastTransfer && h.bytes <= r.slow.free {
+		h.setLocked(&r.slow, h.bytes)
+		r.admitLocked(h.client)
+	}
 }
 
 // Rest says that the client has done its part. The hold keeps its room.
@@ -179,11 +202,16 @@ func (h *Hold) restLocked() {
 	}
 	h.check.Stop()
 	h.check = nil
+	took := time.Since(h.began)
 	h.client.pace = slow
-	if time.Since(h.began) <= fastTransfer {
+	if took <= fastTransfer {
 		h.client.pace = fast
 	}
-	h.began = time.Time{}
+	r := h.room
+	if h.due.IsZero() || time.Until(h.due) > 0 { // otherwise the deadline has cut the transfer short
+		r.recent -= r.recent / 16
+	}
+	r.recent = max(r.recent, min(took, maxRecent))
 }
 
 // Release gives the room back.
@@ -205,7 +233,9 @@ func (h *Hold) Forfeit() {
 	if h.check == nil { // the client has just finished
 		return
 	}
-	h.restLocked()
+	h.check.Stop()
+	h.check = nil
+	h.client.pace = slow
 	h.setLocked(h.lane, 0)
 	r.admitNewestLocked(h.lane)
 	r.admitLocked(h.client)

@@ -11,12 +11,19 @@
 // such a record may try that lane, if no other has just done so. Otherwise a crowd of new clients
 // would fill it too.
 //
-// One client's transfers take at most half as much as the lane for large values, including those
-// that wait for a lane. Its further ones wait for these. So a slow client with many transfers cannot
-// hold up the others.
+// A transfer that turns out to be slow can step aside, into a fourth lane. It makes little garbage, so
+// more such transfers fit into memory than fast ones.
+//
+// One client's transfers take at most half as much as the lanes for large and slow values, including
+// those that wait for a lane. Its further ones wait for these. So a slow client with many transfers
+// cannot hold up the others.
+//
+// A transfer that would probably miss its deadline goes last. Otherwise a queue that is longer than
+// the deadlines would give all room to transfers that then fail.
 package room
 
 import (
+	"cmp"
 	"container/list"
 	"fmt"
 	"sync"
@@ -44,6 +51,8 @@ type Config struct {
 	// Bytes is the size of the lane for large values. A larger transfer counts as that size. The lane
 	// for medium values has half as much, and the express lane about a quarter.
 	Bytes int
+	// SlowBytes is the size of the lane for transfers that have stepped aside. It may be 0.
+	SlowBytes int
 	// MaxWaiting limits the transfers that wait for each lane, and MaxWait the time for which a Hold
 	// waits in all. 0 means no limit.
 	MaxWaiting int
@@ -58,13 +67,16 @@ type Room struct {
 	medium  lane
 	large   lane
 	express lane
-	tried   time.Time // when a client without a record last got the express lane
+	slow    lane
+	tried   time.Time     // when a client without a record last got the express lane
+	recent  time.Duration // about how long the longest recent transfers have taken
 }
 
 type lane struct {
 	size    int
 	free    int
 	waiting list.List // of *waiter, the oldest first
+	late    list.List // of those that would probably miss their deadlines
 }
 
 // A waiter first waits for its client's share, and then for its home lane. That of a fast client
@@ -79,6 +91,7 @@ type waiter struct {
 	inClient  *list.Element
 	inHome    *list.Element
 	inExpress *list.Element
+	late      bool // whether inHome is in home.late
 }
 
 // Client is what a Room remembers of a connection. The zero value is ready for use.
@@ -104,6 +117,7 @@ func New(cfg Config) *Room {
 		medium:  lane{size: cfg.Bytes / 2, free: cfg.Bytes / 2},
 		large:   lane{size: cfg.Bytes, free: cfg.Bytes},
 		express: lane{size: express, free: express},
+		slow:    lane{size: cfg.SlowBytes, free: cfg.SlowBytes},
 	}
 }
 
@@ -137,18 +151,24 @@ func (r *Room) vacantLocked(c *Client, n int) *lane {
 }
 
 func (r *Room) withinShareLocked(c *Client, n int) bool {
-	return c.bytes == 0 || c.bytes+n <= r.cfg.Bytes/2
+	return c.bytes == 0 || c.bytes+n <= (r.cfg.Bytes+r.cfg.SlowBytes)/2
 }
 
-func (l *lane) admits(n int) bool { return n <= l.free && l.waiting.Len() == 0 }
+func (l *lane) admits(n int) bool { return n <= l.free && l.waiters() == 0 }
 
-// wantedLocked reports whether a transfer waits that could use the room of h.
-func (r *Room) wantedLocked(h *Hold) bool {
-	waiting := h.lane.waiting.Len()
-	if h.lane == &r.express {
-		waiting = r.medium.waiting.Len() + r.large.waiting.Len()
+func (l *lane) waiters() int { return l.waiting.Len() + l.late.Len() }
+
+// demandLocked returns who waits for the room of h.
+func (r *Room) demandLocked(h *Hold) Demand {
+	waiters := h.lane.waiters()
+	if h.lane == &r.express || h.lane == &r.slow {
+		waiters = r.medium.waiters() + r.large.waiters()
 	}
-	return waiting+h.client.waiting.Len() > 0
+	c := h.client
+	return Demand{
+		Any: waiters+c.waiting.Len() > 0,
+		Own: c.waiting.Len() > 0 || c.bytes > r.cfg.Bytes/2,
+	}
 }
 
 // enqueueLocked makes h wait for n bytes.
@@ -161,8 +181,8 @@ func (r *Room) enqueueLocked(h *Hold, n int) *waiter {
 	}
 	w.inClient = h.client.waiting.PushBack(w)
 	r.admitLocked(h.client)
-	if r.cfg.MaxWaiting > 0 && w.home.waiting.Len() > r.cfg.MaxWaiting {
-		r.refuseLocked(w.home.waiting.Front().Value.(*waiter), ErrFull)
+	if r.cfg.MaxWaiting > 0 && w.home.waiters() > r.cfg.MaxWaiting {
+		r.refuseLocked(cmp.Or(w.home.late.Front(), w.home.waiting.Front()).Value.(*waiter), ErrFull)
 	}
 	return w
 }
@@ -184,9 +204,23 @@ func (r *Room) admitLocked(c *Client) {
 	for admitted := true; admitted; {
 		admitted = false
 		for _, l := range [...]*lane{&r.medium, &r.large, &r.express} {
-			admitted = r.grantLocked(l, l.waiting.Front()) || admitted
+			admitted = r.grantLocked(l, r.nextLocked(l)) || admitted
 		}
 	}
+}
+
+// nextLocked returns the waiter whose turn it is in l, or nil.
+func (r *Room) nextLocked(l *lane) *list.Element {
+	for l != &r.express && l.waiting.Len() > 0 {
+		w := l.waiting.Front().Value.(*waiter)
+		if due := w.hold.due; due.IsZero() || time.Until(due) >= r.recent*5/4 {
+			break
+		}
+		l.waiting.Remove(w.inHome)
+		w.inHome = l.late.PushBack(w)
+		w.late = true
+	}
+	return cmp.Or(l.waiting.Front(), l.late.Back())
 }
 
 // admitNewestLocked passes the room of a stalled client on to the newest waiters. The older ones
@@ -232,7 +266,11 @@ func (r *Room) dequeueLocked(w *waiter) {
 		c.waiting.Remove(w.inClient)
 	}
 	if w.inHome != nil {
-		w.home.waiting.Remove(w.inHome)
+		queue := &w.home.waiting
+		if w.late {
+			queue = &w.home.late
+		}
+		queue.Remove(w.inHome)
 		c.bytes -= w.bytes
 	}
 	if w.inExpress != nil {

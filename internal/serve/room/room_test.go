@@ -29,7 +29,12 @@ func use(t *testing.T, h *Hold, random *rand.Rand) {
 		case 2:
 			h.Release()
 		case 3:
-			h.Watch(time.Second, h.Forfeit)
+			stalls := random.IntN(2) == 0
+			h.Watch(time.Second, func(Demand) {
+				if h.StepAside(); stalls {
+					h.Forfeit()
+				}
+			})
 			time.Sleep(time.Duration(random.IntN(1<<random.IntN(13))) * time.Millisecond)
 			h.Rest()
 		case 4:
@@ -44,6 +49,7 @@ func TestRoomIsNeitherLostNorLeftUnused(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			r := New(Config{
 				Bytes:      4 * mib,
+				SlowBytes:  3 * mib,
 				MaxWaiting: 5 + int(seed),
 				MaxWait:    maxWait,
 			})
@@ -59,7 +65,7 @@ func TestRoomIsNeitherLostNorLeftUnused(t *testing.T) {
 				time.Sleep(200 * time.Millisecond)
 				synctest.Wait()
 				r.mu.Lock()
-				for l, total := range map[*lane]int{&r.medium: 2 * mib, &r.large: 4 * mib, &r.express: 2 * mib} {
+				for l, total := range map[*lane]int{&r.medium: 2 * mib, &r.large: 4 * mib, &r.express: 2 * mib, &r.slow: 3 * mib} {
 					for _, h := range holds {
 						if h.lane == l {
 							total -= h.bytes
@@ -95,7 +101,7 @@ func transfer(t *testing.T, r *Room, c *Client, takes time.Duration) time.Durati
 		t.Error(err)
 	}
 	waited := time.Since(began)
-	h.Watch(time.Second, func() {})
+	h.Watch(time.Second, func(Demand) {})
 	time.Sleep(takes)
 	return waited
 }
@@ -206,7 +212,7 @@ func TestStalledClientForfeitsOnlyWhileOthersWait(t *testing.T) {
 		stalled := r.Hold(new(Client))
 		defer stalled.Release()
 		stalled.Resize(100 * mib) // it counts as the whole lane
-		stalled.Watch(time.Second, stalled.Forfeit)
+		stalled.Watch(time.Second, func(Demand) { stalled.Forfeit() })
 		time.Sleep(time.Minute + time.Millisecond)
 		next := r.Hold(&Client{pace: slow})
 		defer next.Release()

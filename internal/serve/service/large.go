@@ -114,6 +114,9 @@ func (b withRoom) Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) i
 				return
 			}
 			err := answers.AwaitWritten(ctx)
+			if err == nil && rest.full {
+				return
+			}
 			if err == nil {
 				err = answers.Await(ctx, need)
 			}
@@ -131,6 +134,7 @@ type scanRest struct {
 	opts    kv.ScanOptions
 	answers netlimit.Answers
 	slot    *remote.Slot
+	full    bool // whether it has reached its limit
 }
 
 // yield passes items on until the Scan has to wait. That is before an item without room, whose size
@@ -145,8 +149,12 @@ func (s *scanRest) yield(items iter.Seq2[kv.Item, error], yield func(kv.Item, er
 			break
 		}
 		s.slot.Release() // yield may wait for the client
-		if !yield(item, err) || err != nil || s.opts.Limit == 1 {
+		if !yield(item, err) || err != nil {
 			return 0, false
+		}
+		if s.opts.Limit == 1 { // a cancellation frees the room of a large item only while the handler runs
+			s.full = true
+			return 0, n > room.Medium
 		}
 		s.opts.Limit = max(0, s.opts.Limit-1)
 		last = item.Key

@@ -69,7 +69,7 @@ func (l *link) writer(hold *room.Hold, w io.Writer) io.Writer {
 }
 
 // evict closes the connection, because HTTP/1 has no other way to free the memory of a request.
-func (t *transfer) evict() {
+func (t *transfer) evict(room.Demand) {
 	t.hold.Forfeit()
 	t.link.reset()
 }

@@ -1,9 +1,17 @@
 package client
 
-import "time"
+import (
+	"context"
+	"errors"
+	"time"
 
-// This file keeps a large write on a slow link. A probe queues behind the write, so the link seems
-// to be broken, and each new connection would begin the write again.
+	"google.golang.org/grpc"
+
+	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
+)
+
+// This file keeps a large transfer on a slow link. A probe or its answer queues behind the transfer, so
+// the link seems to be broken, and each new connection would begin the transfer again.
 
 const (
 	// slowUploadBytes is the size above which a write can delay a probe for long.
@@ -31,4 +39,22 @@ func (u *upload) allowTime(left time.Duration) {
 	if u.bytes > slowUploadBytes {
 		u.allowed = min(time.Duration(u.bytes)*slowestByte, left*2/3)
 	}
+}
+
+// congested reports whether answers that are still arriving hold up the answer to a probe. received
+// is the link's count of bytes when that probe was sent. A member without a quorum may send data too,
+// but it answers a local read at once.
+func (l *link) congested(ctx context.Context, received int64, patience time.Duration) bool {
+	flows := func(since int64) bool { return l.other.received.Load()-since > int64(patience/2/slowestByte) }
+	if !flows(received) {
+		return false
+	}
+	received = l.other.received.Load()
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	err := l.try(ctx, nil, func(ctx context.Context, s services, opts ...grpc.CallOption) error {
+		_, err := s.Revision(ctx, &replkvv1.RevisionRequest{Read: &replkvv1.ReadOptions{Local: true}}, opts...)
+		return err
+	})
+	return err != nil && errors.Is(err, context.DeadlineExceeded) && flows(received)
 }
