@@ -153,20 +153,29 @@ func (c *call) handOver(n int64) {
 	}
 	began := conn.owner.now()
 	hold.Watch(answerCheck, func(demand room.Demand) {
-		still := time.Duration(conn.owner.now() - max(began, conn.outgoing.moved.Load()))
-		if still < answerStall && (still < ownStall || !demand.Own) {
+		stall := answerStall
+		if demand.Own {
+			stall = ownStall
+		}
+		since := conn.owner.now() - int64(stall)
+		if max(began, conn.outgoing.moved.Load()) > since {
 			hold.StepAside()
 			return
 		}
-		hold.Forfeit()
-		conn.outgoing.release(func(a *answer) bool { return a.hold == hold })
+		// All stalled answers go together. The first bytes of each new answer would pass for their progress.
+		conn.outgoing.release(func(a *answer) bool { return a.began <= since }, (*room.Hold).Forfeit)
 	})
 	conn.outgoing.change(func(o *outgoing) {
 		if o.closed {
 			hold.Release()
 			return
 		}
-		o.answers = append(o.answers, &answer{call: c, hold: hold, left: n})
+		o.answers = append(o.answers, &answer{
+			call:  c,
+			hold:  hold,
+			began: began,
+			left:  n,
+		})
 	})
 }
 

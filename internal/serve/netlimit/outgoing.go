@@ -28,9 +28,10 @@ type outgoing struct {
 
 // answer is a message that holds room.
 type answer struct {
-	call *call
-	hold *room.Hold
-	left int64 // bytes that have not been written
+	call  *call
+	hold  *room.Hold
+	began int64
+	left  int64 // bytes that have not been written
 }
 
 // A mark is reached once the connection has written so many bytes.
@@ -89,8 +90,8 @@ func (o *outgoing) advance(l *Listener, n int64) {
 	})
 }
 
-// release gives back the room of the answers that match.
-func (o *outgoing) release(match func(*answer) bool) {
+// release gives back the room of the answers that match, by calling free.
+func (o *outgoing) release(match func(*answer) bool, free func(*room.Hold)) {
 	if !o.busy.Load() {
 		return
 	}
@@ -99,7 +100,7 @@ func (o *outgoing) release(match func(*answer) bool) {
 			if !match(a) {
 				return false
 			}
-			a.hold.Release()
+			free(a.hold)
 			return true
 		})
 	})
@@ -108,5 +109,5 @@ func (o *outgoing) release(match func(*answer) bool) {
 // close gives back the room of all answers, including later ones.
 func (o *outgoing) close() {
 	o.change(func(o *outgoing) { o.closed = true })
-	o.release(func(*answer) bool { return true })
+	o.release(func(*answer) bool { return true }, (*room.Hold).Release)
 }
