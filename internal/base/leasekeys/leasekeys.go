@@ -38,8 +38,8 @@ func (c Check) Remaining(keys []string) (remaining []kv.Range, err error) {
 		}
 		last := keys[len(keys)-1]
 		allowed, ok := c.widest(last)
-		if !ok {
-			limit *= 4 // a function that allows only single keys gets few needless questions
+		if !ok || !allowed.Contains(keys[len(keys)/2]) {
+			limit *= 4 // a function that allows only single keys or small ranges gets few needless questions
 		}
 		_, next, open := allowed.Bounds()
 		if open {
