@@ -20,16 +20,15 @@ import (
 // their writers index or mark them. It also removes the copies of records that the library keeps up
 // to v0.5.0 for indexes that a writer does not declare.
 //
-// Build returns immediately if no index is new or has marks, so you can call it whenever your
-// program starts, on any number of members. If it fails, call it again. If two records have the same
-// value in a new unique index, it drops that index again, and returns a *UniqueError. If a record
-// cannot be decoded, no new index becomes ready. Verify lists all these records.
+// Build returns immediately if all indexes are ready, so you can call it whenever your program
+// starts, on any number of members. If it fails, call it again. If two records have the same value
+// in a new unique index, it drops that index again, and returns a *UniqueError. If a record cannot
+// be decoded, no new index becomes ready. Verify lists all these records.
 //
 // A writer that does not declare an index only marks each record that it writes, and leaves the
 // record's old index rows behind. Build adds the marked records, except those that are marked while
-// it runs. Finding the old rows means reading the whole index and its records. For an index that has
-// been built before, Build does that only if the index is small, or if much of it is marked.
-// Otherwise lookups remove those rows in small steps, and Rebuild removes them at once.
+// it runs. It finds the old rows by watching the store's history of those writes. If that history is
+// gone, Build reads the whole index and its records once.
 //
 // Clear also removes the copies of records that v0.5.0 has kept. Writing or deleting a record
 // removes its own copy, though not always within an Update. On a full disk, or without permission
@@ -113,12 +112,6 @@ func (t IndexedTable[T]) buildOnce(ctx context.Context, all bool) error {
 // complete deals with the marks of an index whose other records have their rows. problem is what
 // keeps it from being read. all is true for Rebuild.
 func (t IndexedTable[T]) complete(ctx context.Context, x enlisted[T], all bool) (problem, err error) {
-	sweeps := all || !x.Built || x.Unique
-	if !sweeps {
-		if sweeps, err = t.sweepIsShort(ctx, x.boundIndex); err != nil {
-			return nil, err
-		}
-	}
 	problem, err = t.catchUpAll(ctx, x.boundIndex, x.First)
 	if x.Unique && problem == nil && err == nil { // busy writers would never leave a moment without marks
 		_, err = t.Store.Update(ctx, func(tx *Tx) error {
@@ -133,10 +126,8 @@ func (t IndexedTable[T]) complete(ctx context.Context, x enlisted[T], all bool) 
 	if err != nil || (problem != nil && !x.Built) {
 		return problem, err
 	}
-	if sweeps {
-		if err := t.sweep(ctx, x); err != nil {
-			return nil, err
-		}
+	if err := t.sweep(ctx, x, all); err != nil {
+		return nil, err
 	}
 	return nil, t.finish(ctx, x.boundIndex, x.First)
 }

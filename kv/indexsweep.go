@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"slices"
@@ -29,16 +30,34 @@ type sweepProgress struct {
 	After []byte   `json:"after"` // the last row that it has passed, without the index's prefix
 }
 
-// sweep goes through all rows, if the flag is set.
-func (t IndexedTable[T]) sweep(ctx context.Context, x enlisted[T]) error {
+// sweep removes the obsolete rows, if the flag is set. all is true for Rebuild. During a rollout,
+// each replica calls Build while the old release keeps setting the flag, so Build avoids reading all
+// of a large index that has been built before.
+func (t IndexedTable[T]) sweep(ctx context.Context, x enlisted[T], all bool) error {
 	flag, err := freshItem(ctx, t.Store, t.sweepFlag(x.Name))
 	if err != nil || flag.Key == "" {
 		return err
 	}
-	goOn := func(p IndexProblem) bool { return !stopsSweep(p) }
-	err = inBatches(ctx, t.Store, Prefix(x.prefix), fromNow, t.checker(ctx, t.sweepJob(x), goOn))
+	large := false
+	if x.Built && !x.Unique && !all {
+		if large, err = t.hasMoreRows(ctx, x, batchKeys+int(flag.Version)); err != nil {
+			return err
+		}
+	}
+	check := t.checker(ctx, t.sweepJob(x), func(p IndexProblem) bool { return !stopsSweep(p) })
+	if large && t.sweepHistory(ctx, x, flag, check) == nil {
+		return t.endSweep(ctx, x.Name, flag.ModRevision)
+	}
+	err = inBatches(ctx, t.Store, Prefix(x.prefix), fromNow, func(keys []string) error {
+		if large { // once the flag is set again, this sweep cannot end the lag
+			if now, err := freshItem(ctx, t.Store, flag.Key); err != nil || now.ModRevision != flag.ModRevision {
+				return cmp.Or(err, errLeft)
+			}
+		}
+		return check(keys)
+	})
 	if err == errLeft {
-		return nil // the flag stays for a process that can read all records
+		return nil // the flag stays for a later sweep, or for a process that can read all records
 	}
 	if err != nil {
 		return err
@@ -46,25 +65,15 @@ func (t IndexedTable[T]) sweep(ctx context.Context, x enlisted[T]) error {
 	return t.endSweep(ctx, x.Name, flag.ModRevision)
 }
 
-// sweptPerMark is how many rows Build may sweep for each mark that it has to deal with anyway.
-const sweptPerMark = 10
-
-// sweepIsShort reports whether a sweep adds little to the work for the marks. During a rollout, each
-// replica calls Build while the old release keeps setting the flag, so they must not all read the
-// whole table.
-func (t IndexedTable[T]) sweepIsShort(ctx context.Context, x boundIndex[T]) (bool, error) {
-	marks, err := t.Store.Count(ctx, Prefix(t.markPrefix(x.Name)))
-	if err != nil {
-		return false, err
-	}
-	left := batchKeys + sweptPerMark*int(marks)
-	for _, err := range t.Store.Scan(ctx, Prefix(x.prefix), KeysOnly(), Limit(left+1)) {
+// hasMoreRows reports whether an index has more than n rows.
+func (t IndexedTable[T]) hasMoreRows(ctx context.Context, x enlisted[T], n int) (bool, error) {
+	for _, err := range t.Store.Scan(ctx, Prefix(x.prefix), KeysOnly(), Limit(n+1)) {
 		if err != nil {
 			return false, err
 		}
-		left--
+		n--
 	}
-	return left >= 0, nil
+	return n < 0, nil
 }
 
 func (t IndexedTable[T]) sweepJob(x enlisted[T]) batchJob[IndexProblem] {

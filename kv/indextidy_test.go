@@ -159,6 +159,9 @@ func TestLaterBuildsOfARolloutReadLittle(t *testing.T) {
 			if n := db.Metrics().Reads - before; n > 50 {
 				t.Errorf("Build took %d reads after one write of the old release, want at most 50", n)
 			}
+			if !isReady(t, db) {
+				t.Error("the index lags after Build")
+			}
 		}
 		if n, err := table.Count(ctx, "age", kv.All(), kv.Local()); n != records {
 			t.Errorf("Count returned %d and %v, want %d", n, err, records)
