@@ -258,6 +258,9 @@ func (s *indexSearch[T]) markedRows() (rows []Item, marks []string, err error) {
 			return nil, nil, err
 		}
 		for _, key := range keys {
+			if err := s.advance(); err != nil {
+				return nil, nil, err
+			}
 			item, err := optional(peek(s.tx, key))
 			if err != nil {
 				return nil, nil, err

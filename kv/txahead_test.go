@@ -493,3 +493,47 @@ func TestFindReadsFewLargeRecordsAhead(t *testing.T) {
 		}
 	})
 }
+
+func TestCostlyFindReadsLargeRecordsInBatches(t *testing.T) {
+	for _, c := range []struct{ first, rest, calls int }{{100_000, 0, 20}, {600_000, 0, 20}, {50_000, 50_000, 30}} {
+		synctest.Test(t, func(t *testing.T) {
+			db := replkvtest.Open(t)
+			w := users(db, byTag).BulkWriter(t.Context())
+			size := c.first
+			for i := range teamSize {
+				must(t, w.Set(teamKey(i), user{Email: strings.Repeat("x", size), Tags: []string{"team"}}))
+				size = c.rest
+			}
+			must(t, w.Flush())
+			began := time.Now()
+			wantTeam(t, "Find", users(costly{db}, byTag).Find(t.Context(), "tag", team), 0, nil)
+			if calls := int(time.Since(began) / callCost); calls > c.calls {
+				t.Errorf("%+v: Find took %d calls", c, calls)
+			}
+		})
+	}
+}
+
+func TestFindLimitsItsReadsIfRecordsAppearTwice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const records = 96
+		db := replkvtest.Open(t)
+		for i := range records {
+			put(t, users(db, byTag), teamKey(i), user{Email: strings.Repeat("x", 50_000), Tags: []string{fmt.Sprint(i/32, "a"), fmt.Sprint(i/32, "b")}})
+		}
+		c, calls := countedClient(t, replkvtest.ClientConfig(db))
+		for _, store := range []kv.KV{db, c} {
+			counter := &valueCounter{KV: store}
+			for _, err := range users(counter, byTag).Find(t.Context(), "tag", kv.All()) {
+				must(t, err)
+				if counter.bytes > 5<<18 {
+					t.Errorf("%T: Find has read %d bytes at once", store, counter.bytes)
+				}
+				counter.bytes = 0
+			}
+		}
+		if n := calls.Load(); n > 18 {
+			t.Errorf("Find took %d requests", n)
+		}
+	})
+}
