@@ -24,6 +24,11 @@ const (
 	// trimBytes is how much memory items may take before those that cannot be returned are dropped.
 	// A smaller range is sorted in one piece, so its equal items have the same order as in etcd.
 	trimBytes = 4 << 20
+	// A query with valuesLater reads values with their keys until it has read earlyBytes, and
+	// scanBytes for each item that it may return. Reading scanBytes costs about as much as the Scan
+	// for a single value.
+	earlyBytes = 1 << 20
+	scanBytes  = 2 << 10
 )
 
 func itemBytes(item replkv.Item) int64 { return int64(len(item.Key) + len(item.Value) + itemFraming) }
@@ -70,7 +75,7 @@ func (c *collector) respond(q query, countAfter func(key string) (int64, error))
 	}
 	resp := rangeResponse(q.RangeRequest, 0, items, count)
 	for _, kv := range resp.Kvs {
-		if q.valuesLater {
+		if q.valuesLater && kv.Value == nil {
 			if kv.Value, err = q.scan.value(string(kv.Key)); err != nil {
 				return nil, err
 			}
@@ -93,6 +98,7 @@ type query struct {
 	// shows whether there are more.
 	keep int
 	// valuesLater is true if the items are chosen from the whole range, but not by their values.
+	// A nil value is then read once its item has been chosen.
 	valuesLater bool
 }
 
@@ -108,11 +114,46 @@ func newQuery(scan scanner, r *pb.RangeRequest) query {
 	return q
 }
 
-func (q query) items(r replkv.Range) iter.Seq2[replkv.Item, error] {
-	if q.valuesLater || fetchKeysOnly(q.RangeRequest) {
+// items yields the items in r. With valuesLater, it stops reading values after valueBytes.
+func (q query) items(r replkv.Range, valueBytes int64) iter.Seq2[replkv.Item, error] {
+	if fetchKeysOnly(q.RangeRequest) {
 		return q.scan(r, replkv.Limit(q.fetch), replkv.KeysOnly())
 	}
-	return q.scan(r, replkv.Limit(q.fetch))
+	if !q.valuesLater {
+		return q.scan(r, replkv.Limit(q.fetch))
+	}
+	return func(yield func(replkv.Item, error) bool) {
+		for item, err := range q.scan(r) {
+			if item.Value == nil {
+				item.Value = []byte{}
+			}
+			if !yield(item, err) || err != nil {
+				return
+			}
+			if valueBytes -= int64(len(item.Value)); valueBytes < 0 {
+				r = r.After(item.Key)
+				break
+			}
+		}
+		if valueBytes >= 0 {
+			return
+		}
+		for item, err := range q.scan(r, replkv.KeysOnly()) {
+			item.Value = nil
+			if !yield(item, err) {
+				return
+			}
+		}
+	}
+}
+
+// size returns what an item counts while the items are chosen. With valuesLater, the large value of
+// an item that is dropped later must not make the response seem too large.
+func (q query) size(item replkv.Item) int64 {
+	if q.valuesLater {
+		item.Value = nil
+	}
+	return itemBytes(item)
 }
 
 // collect returns at least the items that belong in the response, and how many keys it has passed.
@@ -120,7 +161,7 @@ func (c *collector) collect(q query) (items []replkv.Item, count int64, err erro
 	var size int64 // of items
 	trimAt := int64(trimBytes)
 	measured := false
-	for item, err := range q.items(q.keys) {
+	for item, err := range q.items(q.keys, min(earlyBytes+int64(q.keep)*scanBytes, c.limit/2)) {
 		if err != nil {
 			return nil, 0, err
 		}
@@ -133,7 +174,7 @@ func (c *collector) collect(q query) (items []replkv.Item, count int64, err erro
 		case full && memory > trimAt:
 			items, size = q.best(items)
 			trimAt = trimBytes + 2*(size+int64(len(items))*itemMemory)
-			err = c.fits(size - itemBytes(items[q.keep-1]))
+			err = c.fits(size - q.size(items[q.keep-1]))
 		case !full && !measured && memory > c.limit/2:
 			measured = true
 			err = c.measure(q, item.Key, len(items), size)
@@ -144,7 +185,7 @@ func (c *collector) collect(q query) (items []replkv.Item, count int64, err erro
 			return nil, 0, err
 		}
 		items = append(items, item)
-		size += itemBytes(item)
+		size += q.size(item)
 	}
 	return items, count, nil
 }
@@ -154,7 +195,7 @@ func (q query) best(items []replkv.Item) (best []replkv.Item, size int64) {
 	slices.SortStableFunc(items, itemOrder(q.RangeRequest))
 	best = slices.Delete(items, q.keep, len(items))
 	for _, item := range best {
-		size += itemBytes(item)
+		size += q.size(item)
 	}
 	return best, size
 }
@@ -166,7 +207,7 @@ func (c *collector) measure(q query, next string, n int, size int64) error {
 	if _, to, open := q.keys.Bounds(); !open {
 		rest = replkv.Between(next, to)
 	}
-	for item, err := range q.items(rest) {
+	for item, err := range q.items(rest, 0) {
 		if err != nil {
 			return err
 		}
@@ -176,7 +217,7 @@ func (c *collector) measure(q query, next string, n int, size int64) error {
 		if n++; n == q.keep {
 			break
 		}
-		size += itemBytes(item)
+		size += q.size(item)
 		if err := c.fits(size); err != nil {
 			return err
 		}

@@ -68,3 +68,26 @@ func TestCollectorRefusesOnlyWhatDoesNotFit(t *testing.T) {
 		}
 	}
 }
+
+func TestCollectorReadsSmallValuesWithTheirKeys(t *testing.T) {
+	all, scan := shuffledItems(1000)
+	all[999].Value = nil
+	scans := 0
+	counted := func(r replkv.Range, opts ...replkv.ScanOption) iter.Seq2[replkv.Item, error] {
+		scans++
+		return scan(r, opts...)
+	}
+	r := &pb.RangeRequest{Key: []byte("0"), RangeEnd: []byte("1"), Limit: 500, SortOrder: pb.RangeRequest_DESCEND}
+	got, err := (&collector{limit: math.MaxInt64}).serve(counted, r, nil)
+	if err != nil || !proto.Equal(got, rangeResponse(r, 0, slices.Clone(all), 1000)) || scans != 1 {
+		t.Errorf("got %.100v and %v after %d scans, want 1 scan", got.String(), err, scans)
+	}
+	// Large values that are not returned neither count, nor hide the values after them.
+	for i := range 400 {
+		all[i].Value = make([]byte, 100_000)
+	}
+	got, err = (&collector{limit: 50_000}).serve(scan, r, nil)
+	if err != nil || !proto.Equal(got, rangeResponse(r, 0, slices.Clone(all), 1000)) {
+		t.Errorf("after large values: got %.100v and %v", got.String(), err)
+	}
+}
