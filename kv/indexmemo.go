@@ -33,8 +33,10 @@ type indexValue struct {
 const (
 	// memoRows is the number of values or indexes from which a record is remembered.
 	memoRows = 8
-	// memoBytes limits a valueMemo. It holds about two million values.
-	memoBytes = 16 << 20
+	// memoBytes limits a valueMemo. Half of it is reserved for records that have at least
+	// memoManyRows values in one index, because they cost the most without a memo.
+	memoBytes    = 16 << 20
+	memoManyRows = 64
 	// memoOverhead is what a record takes beside its key and hashes.
 	memoOverhead = 80
 )
@@ -59,8 +61,16 @@ func (m *valueMemo[T]) knows(record string, revision Revision) bool {
 	return ok && known.revision == revision
 }
 
-// remember returns the values of a record, and keeps them if they are many.
-func (m *valueMemo[T]) remember(record string, e Entry[T]) recordValues {
+// wants reports whether to remember a record that has n values in one index.
+func (m *valueMemo[T]) wants(n int) bool {
+	if n >= memoManyRows {
+		return m.bytes < memoBytes
+	}
+	return max(n, len(m.indexes)) >= memoRows && m.bytes < memoBytes/2
+}
+
+// remember keeps the values of a record, unless it has only one.
+func (m *valueMemo[T]) remember(record string, e Entry[T]) {
 	var hashes []uint64
 	for _, x := range m.indexes {
 		for _, value := range x.Values(e.Value) {
@@ -70,11 +80,10 @@ func (m *valueMemo[T]) remember(record string, e Entry[T]) recordValues {
 	slices.Sort(hashes)
 	values := recordValues{e.ModRevision, slices.Clone(hashes)} // without spare capacity
 	m.forget(record)
-	if max(len(hashes), len(m.indexes)) >= memoRows {
+	if len(hashes) > 1 {
 		m.records[strings.Clone(record)] = values
 		m.bytes += values.size(record)
 	}
-	return values
 }
 
 func (m *valueMemo[T]) forget(record string) {
@@ -100,8 +109,10 @@ func (c *indexCheck[T]) has(from txReader, x boundIndex[T], record, value string
 	if undecodable != nil {
 		return true, undecodable, nil
 	}
-	if c.memo.bytes >= memoBytes {
-		return slices.Contains(x.Values(e.Value), value), nil, nil
+	values := x.Values(e.Value)
+	has = slices.Contains(values, value)
+	if c.memo.wants(len(values)) {
+		c.memo.remember(record, e)
 	}
-	return c.memo.contains(c.memo.remember(record, e), wanted), nil, nil
+	return has, nil, nil
 }
