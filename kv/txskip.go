@@ -29,6 +29,7 @@ func (t frozenTx) stored(r Range, o ScanOptions) iter.Seq2[Item, error] {
 			o.Limit = 2 * min(o.Limit, math.MaxInt/2) // what the previous scan has yielded is probably deleted, too
 		}
 		skipAfter := longRun // doubles, so that many short runs cost few requests
+		last := ""           // r is narrowed only where it is needed, because that allocates
 		for more := true; more; {
 			more = false
 			n := 0
@@ -38,20 +39,24 @@ func (t frozenTx) stored(r Range, o ScanOptions) iter.Seq2[Item, error] {
 					return
 				}
 				n++
-				r = r.beyond(item.Key, o.Reverse)
 				if t.seen.has(item.Key) {
+					if run.keys == 0 && last != "" {
+						run.r = r.beyond(last, o.Reverse)
+					}
 					run.keys++
 					run.last = item.Key
 				} else {
 					t.noteRun(run)
-					run = passedRun{scanProgress: scanProgress{r: r, reverse: o.Reverse}}
+					run.keys = 0
 				}
+				last = item.Key
 				if !yield(item, nil) {
 					return
 				}
 				if run.keys < skipAfter {
 					continue
 				}
+				r = r.beyond(last, o.Reverse)
 				if rest := t.skipRun(r, o.Reverse); rest != r {
 					r = rest
 					skipAfter *= 2
@@ -60,6 +65,7 @@ func (t frozenTx) stored(r Range, o ScanOptions) iter.Seq2[Item, error] {
 				}
 			}
 			if n == o.Limit && n > 0 {
+				r = r.beyond(last, o.Reverse)
 				o.Limit = 16 * min(o.Limit, math.MaxInt/16)
 				more = true
 			}

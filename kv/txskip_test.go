@@ -154,3 +154,16 @@ func TestScansAmongManyDeletions(t *testing.T) {
 		}
 	}
 }
+
+func TestScanInAnUpdateAllocatesNothingForEachKey(t *testing.T) {
+	const n = 1000
+	orders := newOrders(n)
+	allocations := testing.AllocsPerRun(3, func() {
+		for _, err := range kv.NewTx(t.Context(), orders, kv.TxLimits{}).Scan(kv.All()) {
+			must(t, err)
+		}
+	})
+	if allocations > n/10 {
+		t.Errorf("a scan of %d keys took %v allocations", n, allocations)
+	}
+}
