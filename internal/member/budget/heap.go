@@ -37,13 +37,14 @@ func limitHeap(ctx context.Context, cache int64, log *slog.Logger, here func() P
 	limit := p.softLimit(cache)
 	setOwnLimit(limit)
 	log.Info("the heap has a soft limit; GOMEMLIMIT overrides it", "limit_bytes", limit)
+	first := p
 	go func() {
 		for wait.Pause(ctx, nil, resizeInterval) == nil {
 			p := here()
-			if p.Memory == 0 || p.CgroupErr != nil || p.softLimit(cache) == limit {
+			if p.Memory == 0 || p.CgroupErr != nil || p.resizedLimit(first, cache) == limit {
 				continue
 			}
-			limit = p.softLimit(cache)
+			limit = p.resizedLimit(first, cache)
 			setOwnLimit(limit)
 			log.Info("the container was resized, and the heap has a new soft limit; restart the member to resize its cache",
 				"memory_bytes", p.Memory, "limit_bytes", limit, "cache_bytes", cache)
@@ -71,7 +72,10 @@ func givenLimit() int64 {
 // softLimit leaves room for the cache, most of which lies outside the heap, and an eighth of the
 // memory for the program's code and the kernel's buffers. A cache above the default does not lower
 // the limit, because it may be empty, and has a large part on the heap when it is full.
-func (p Process) softLimit(cache int64) int64 {
-	cache = min(p.Sizes(cache).Cache, p.Sizes(0).Cache)
+func (p Process) softLimit(cache int64) int64 { return p.resizedLimit(p, cache) }
+
+// resizedLimit is like softLimit, for a store that has kept the cache that it got in first.
+func (p Process) resizedLimit(first Process, cache int64) int64 {
+	cache = min(first.Sizes(cache).Cache, max(first.Sizes(0).Cache, p.Sizes(0).Cache))
 	return max(p.Memory-cache-p.Memory/8, p.Memory/2)
 }

@@ -68,8 +68,9 @@ func TestHeapLimitFollowsTheContainer(t *testing.T) {
 			want    int64
 		}{
 			{large, large.softLimit(cache)},
-			{small, small.softLimit(cache)},
-			{Process{Memory: 8192 * mib, CgroupErr: errors.ErrUnsupported}, small.softLimit(cache)},
+			{Process{Memory: 192 * mib}, 192*mib - 24*mib - cache},
+			{small, 64 * mib},
+			{Process{Memory: 8192 * mib, CgroupErr: errors.ErrUnsupported}, 64 * mib},
 			{first, first.softLimit(0)},
 		} {
 			now.Store(&c.process)
