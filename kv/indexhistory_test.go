@@ -2,6 +2,7 @@ package kv_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"math/rand/v2"
@@ -80,6 +81,19 @@ func TestBuildSweepsAllRowsIfTheHistoryIsIncomplete(t *testing.T) {
 				put(t, plain, "3", user{})
 				must(t, errOnly(s.Delete(ctx, "users/3")))
 				must(t, errOnly(s.Set(ctx, flag, nil)))
+				return s
+			},
+			"an import": func() kv.KV { // its last batch has the flag and some records
+				item, err := s.Get(ctx, "users/6")
+				must(t, err)
+				must(t, errOnly(s.Delete(ctx, "users/5")))
+				must(t, errOnly(s.Txn(ctx, kv.Txn{Then: []kv.Op{kv.SetOp(flag, nil), kv.SetOp("users/6", item.Value)}})))
+				return s
+			},
+			"a record written twice": func() kv.KV {
+				must(t, errOnly(s.Update(ctx, func(tx *kv.Tx) error {
+					return errors.Join(users(s, byAge).In(tx).Set("7", user{Age: -100}), users(s).In(tx).Set("7", user{Age: -101}))
+				})))
 				return s
 			},
 			"a copy": func() kv.KV {
