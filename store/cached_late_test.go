@@ -1,6 +1,7 @@
 package store
 
 import (
+	"math"
 	"testing"
 	"testing/synctest"
 
@@ -43,7 +44,7 @@ func TestPageIsCachedAfterLaterWrites(t *testing.T) {
 			}
 			for rev := began; rev <= l.s.State().Revision; rev++ {
 				want, _, err := l.s.inspect(kv.All(), Page{Revision: rev})
-				got, ok := cachedStore{l.s}.Scan(kv.All(), Page{Revision: rev})
+				got, ok := cachedStore{l.s}.Scan(kv.All(), Page{Revision: rev}, math.MaxInt)
 				if err != nil || (ok && !equalItems(got.Items, want)) {
 					t.Errorf("revision %d: the memory has %v; the disk has %v, %v", rev, got.Items, want, err)
 				}
