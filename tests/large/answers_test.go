@@ -343,3 +343,21 @@ func TestClientLeavesMemberWithoutQuorum(t *testing.T) {
 		within(t, 2100*time.Millisecond, "a Get", func() error { return get(ctx, c) }) // a second until the probe, and one for its answer
 	})
 }
+
+// A proxy passes the first attempt to a member that is cut off, while large answers keep arriving.
+func TestLostGetIsResentBesideLargeAnswers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var lost atomic.Bool
+		s := single(t, grpc.ChainUnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+			if _, isGet := req.(*replkvv1.GetManyRequest); isGet && !lost.Swap(true) {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			return next(ctx, req)
+		}))
+		s.fill(20)
+		c := s.client(4 * valueBytes)
+		defer chatter(t, func(ctx context.Context) error { return errOf(collect(ctx, c, kv.Prefix("large/"))) })()
+		within(t, 5*time.Second, "the Get", func() error { return errOf(c.Get(t.Context(), "small")) })
+	})
+}

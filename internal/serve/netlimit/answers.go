@@ -44,10 +44,8 @@ func AnswersOf(ctx context.Context, r *room.Room) Answers {
 // Limited reports whether any message can have to wait.
 func (a Answers) Limited() bool { return a.call != nil }
 
-// Pending reports whether large answers on the call's connection wait for room, or hold some.
-func (a Answers) Pending() bool {
-	return a.call != nil && (a.call.conn.awaiting.Load() > 0 || a.call.conn.outgoing.busy.Load())
-}
+// Waiting reports whether an answer on the call's connection waits for room.
+func (a Answers) Waiting() bool { return a.call != nil && a.call.conn.awaiting.Load() > 0 }
 
 // hold returns the room of the call's next message.
 func (a Answers) hold() *room.Hold {
