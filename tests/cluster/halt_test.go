@@ -120,6 +120,7 @@ func everyCall(conn grpc.ClientConnInterface, session []byte) map[string]func(co
 		"Delete":      unary(kv.Delete, &replkvv1.DeleteRequest{Key: k}),
 		"DeleteRange": unary(kv.DeleteRange, &replkvv1.DeleteRangeRequest{Range: all}),
 		"Txn":         unary(kv.Txn, &replkvv1.TxnRequest{Then: []*replkvv1.Operation{{Operation: &replkvv1.Operation_Put{Put: &replkvv1.PutOperation{Key: k}}}}}),
+		"Announce":    stream(kv.Announce, &replkvv1.AnnounceRequest{Bytes: 1 << 20}),
 		"Scan":        stream(kv.Scan, &replkvv1.ScanRequest{Range: all}),
 		"Watch":       stream(kv.Watch, &replkvv1.WatchRequest{Range: all}),
 		"Watch after": stream(kv.Watch, &replkvv1.WatchRequest{Range: all, AfterRevision: proto.Int64(1)}),

@@ -72,8 +72,8 @@ var ofTransactions = []mutant{
 	{
 		name: "an Update ignores changes to the ranges that it has read",
 		file: "kv/tx.go",
-		old:  "out.If[len(t.keys)+i] = Unchanged(r, t.Revision())",
-		new:  `_, out.If[len(t.keys)+i] = r, Unchanged(Key("never written"), t.Revision())`,
+		old:  "out.If = append(out.If, Unchanged(r, t.Revision()))",
+		new:  `_, out.If = r, append(out.If, Unchanged(Key("never written"), t.Revision()))`,
 		by:   trial{why: stale},
 	},
 	{

@@ -23,6 +23,9 @@ func (s *kvServer) Announce(req *replkvv1.AnnounceRequest, stream grpc.ServerStr
 			return notDone("Announce", err)
 		}
 	}
+	if _, err := s.direct.Revision(ctx, kv.Local()); err != nil { // a member that has stopped lets nobody wait
+		return notDone("Announce", err)
+	}
 	err := netlimit.HoldUpload(ctx, s.uploads, int(min(req.GetBytes(), maxMessageBytes)), func(state netlimit.UploadState) error {
 		return stream.Send(&replkvv1.AnnounceResponse{State: uploadStates[state]})
 	})
