@@ -58,6 +58,9 @@ func stopsUnderRemoteCalls(t *testing.T, leader bool) {
 	c.Partition([]int{victim}, []int{(victim + 1) % 3, (victim + 2) % 3})
 	var wg sync.WaitGroup
 	for name, call := range calls {
+		if name == "Announce" { // it needs no other member, so it would not be in progress
+			continue
+		}
 		for _, limited := range []bool{false, true} {
 			wg.Go(func() { wantErrClosed(t, fmt.Sprintf("%s, with a deadline: %v", name, limited), call, limited) })
 		}

@@ -68,7 +68,7 @@ func fuzzMethods(b Backend) (calls []func(ctx context.Context, in []byte) error)
 			})
 		}
 	}
-	add(&kvServer{b: b}, &replkvv1.KV_ServiceDesc)
+	add(&kvServer{b: b, direct: b}, &replkvv1.KV_ServiceDesc)
 	add(&leaseServer{b: b, lists: make(chan struct{}, maxLeaseLists)}, &replkvv1.Lease_ServiceDesc)
 	add(&clusterServer{b: b}, &replkvv1.Cluster_ServiceDesc)
 	add(&textServer{b: b}, &replkvv1.TextKV_ServiceDesc)
