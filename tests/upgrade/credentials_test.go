@@ -71,6 +71,7 @@ var methods = map[protoreflect.FullName]struct {
 	"replkv.v1.KV.DeleteRange": {`{"range": RANGE}`, writers},
 	"replkv.v1.KV.Txn":         {`{"otherwise": [{"txn": {"then": [{"put": {"key": KEY}}]}}]}`, writers},
 	"replkv.v1.KV.OpenSession": {`{}`, keyless},
+	"replkv.v1.KV.Announce":    {`{}`, keyless},
 	"replkv.v1.KV.Write":       {`{"session": SESSION, "seq": 1, "operations": [{"set": {"key": KEY}}]}`, writers},
 
 	"replkv.v1.TextKV.Get":    {`{"key": "billing/k"}`, readers},
