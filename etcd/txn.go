@@ -231,7 +231,10 @@ func (t *txn) branch(r *pb.TxnRequest, before replkv.Revision) (*pb.TxnResponse,
 				return nil, err
 			}
 			out.Response = &pb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: &pb.DeleteRangeResponse{
-				Header: header(), Deleted: deleted, PrevKvs: prev}}
+				Header:  header(),
+				Deleted: deleted,
+				PrevKvs: prev,
+			}}
 		}
 		resp.Responses = append(resp.Responses, out)
 	}

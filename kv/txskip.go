@@ -17,8 +17,8 @@ import (
 // longRun is how many keys a run must have to be noted. Skipping one costs a client a request.
 const longRun = 16
 
-// stored yields the snapshot's items in r, but may leave out those that t.seen replaces. o.Limit is
-// only how many it expects to be taken.
+// stored yields the snapshot's items in r. It skips long runs of keys in t.seen, for which the caller
+// uses the transaction's own writes instead. o.Limit is only how many it expects to be taken.
 func (t frozenTx) stored(r Range, o ScanOptions) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
 		run := passedRun{scanProgress: scanProgress{r: r, reverse: o.Reverse}}
