@@ -347,17 +347,30 @@ func TestClientLeavesMemberWithoutQuorum(t *testing.T) {
 // A proxy passes the first attempt to a member that is cut off, while large answers keep arriving.
 func TestLostGetIsResentBesideLargeAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var lost atomic.Bool
-		s := single(t, grpc.ChainUnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-			if _, isGet := req.(*replkvv1.GetManyRequest); isGet && !lost.Swap(true) {
-				<-ctx.Done()
-				return nil, ctx.Err()
-			}
-			return next(ctx, req)
-		}))
+		s := single(t, loseFirstGet())
 		s.fill(20)
 		c := s.client(4 * valueBytes)
 		defer chatter(t, func(ctx context.Context) error { return errOf(collect(ctx, c, kv.Prefix("large/"))) })()
 		within(t, 5*time.Second, "the Get", func() error { return errOf(c.Get(t.Context(), "small")) })
+	})
+}
+
+func TestLostGetIsResentOverLongLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := single(t, loseFirstGet())
+		c := s.client(0)
+		s.net.Delay(hostOf(0), "client1", 200*time.Millisecond)
+		within(t, 5*time.Second, "the Get", func() error { return errOf(c.Get(t.Context(), "small")) })
+	})
+}
+
+func loseFirstGet() grpc.ServerOption {
+	var lost atomic.Bool
+	return grpc.ChainUnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+		if _, isGet := req.(*replkvv1.GetManyRequest); isGet && !lost.Swap(true) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+		return next(ctx, req)
 	})
 }
