@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"time"
 
@@ -47,11 +49,11 @@ func (w *worker[T]) dispatch() error {
 func (w *worker[T]) due(ctx context.Context, over kv.Range, n int, rev *kv.Revision) ([]position, error) {
 	// A stale read saves a round trip, and does no harm: claims have conditions, and the watch
 	// begins at rev.
-	ready, err := w.list(ctx, kv.Prefix(readyKeys), kv.Limit(n), kv.AtLeast(w.seen), kv.ReadAt(rev))
+	ready, err := w.q.list(ctx, kv.Prefix(readyKeys), kv.Limit(n), kv.AtLeast(w.seen), kv.ReadAt(rev))
 	if err != nil {
 		return nil, err
 	}
-	due, err := w.list(ctx, over, kv.Limit(n), kv.AtLeast(*rev))
+	due, err := w.q.list(ctx, over, kv.Limit(n), kv.AtLeast(*rev))
 	if err != nil {
 		return nil, err
 	}
@@ -86,19 +88,23 @@ func (w *worker[T]) claim(jobs []position) error {
 	if errors.Is(err, kv.ErrQuota) || (errors.Is(err, kv.ErrTooLarge) && len(jobs) == 1) {
 		res, err = w.keys.Txn(ctx, w.claimTxn(jobs, claimed, true))
 	}
+	if err == nil && !res.Succeeded {
+		w.retry(w.intake, w.q.awaitResume)
+	}
 	if err != nil || !res.Succeeded || len(res.Results) != len(txn.Then) {
 		return w.claimFailed(len(jobs), err)
 	}
 	w.seen, w.claimTime = res.Revision, (w.claimTime+min(time.Since(began), maxStep))/2
 	nextSucceeded := func() bool {
-		inner := res.Results[0].Txn
+		step := res.Results[0]
 		res.Results = res.Results[1:]
-		return inner != nil && inner.Succeeded
+		return succeeded(step)
 	}
 	lost := 0
 	for _, p := range claimed {
 		won := nextSucceeded()
 		blocked := isUnique(p.id) && nextSucceeded()
+		held := isGrouped(p.id) && nextSucceeded()
 		switch {
 		case won:
 			p.rev = res.Revision
@@ -107,7 +113,7 @@ func (w *worker[T]) claim(jobs []position) error {
 			w.workers.Go(func() {
 				w.retry(w.intake, func(ctx context.Context) error { return w.passTurn(ctx, p.id, 0) })
 			})
-		default:
+		case !held:
 			lost++
 		}
 	}
@@ -122,6 +128,7 @@ func (w *worker[T]) claim(jobs []position) error {
 // claimOf returns where a waiting job is once this worker has claimed it, except for the revision.
 func (w *worker[T]) claimOf(p position) position {
 	p.Attempts++
+	p.Since = time.Now().UnixMilli()
 	p.Blocked = false
 	p.Claimed = w.lease == 0
 	if p.Claimed {
@@ -133,10 +140,11 @@ func (w *worker[T]) claimOf(p position) position {
 }
 
 // claimTxn returns a transaction with a step that claims each job. For a unique job, another one
-// follows that blocks it. If full is true, it writes only what a full store admits.
+// follows that blocks it, and for a job of a group, one that holds it. If full is true, it writes only what a full store admits.
 func (w *worker[T]) claimTxn(waiting, claimed []position, full bool) (txn kv.Txn) {
+	txn.If = []kv.Compare{kv.Absent(pausedKeys)}
 	if w.lease != 0 {
-		txn.If = []kv.Compare{w.unfenced()}
+		txn.If = append(txn.If, w.unfenced())
 	}
 	for i, from := range waiting {
 		to := claimed[i]
@@ -145,9 +153,13 @@ func (w *worker[T]) claimTxn(waiting, claimed []position, full bool) (txn kv.Txn
 			to.history = to.shortened()
 		}
 		claim := from.leave(to.setOp(to.key))
-		if isUnique(from.id) {
+		switch {
+		case isUnique(from.id):
 			txn.Then = append(txn.Then, kv.TxnOp(from.takeTurn(claim, to.key, full)), kv.TxnOp(from.block()))
-		} else {
+		case isGrouped(from.id):
+			claim.If = append(claim.If, kv.Absent(pauseKey(from.id)))
+			txn.Then = append(txn.Then, kv.TxnOp(claim), kv.TxnOp(from.hold()))
+		default:
 			txn.Then = append(txn.Then, kv.TxnOp(claim))
 		}
 	}
@@ -173,7 +185,7 @@ func (w *worker[T]) claimFailed(n int, err error) error {
 	known := maps.Clone(w.running) // before the read, because jobs may end during it
 	w.mu.Unlock()
 	return w.retry(ctx, func(ctx context.Context) error {
-		claimed, err := w.list(ctx, kv.Prefix(runningKeys+w.name+"/"), kv.AtLeast(w.seen)) // includes the fence
+		claimed, err := w.q.list(ctx, kv.Prefix(runningKeys+w.name+"/"), kv.AtLeast(w.seen)) // includes the fence
 		for _, p := range claimed {
 			if known[p.attempt()] == nil {
 				w.start(p)
@@ -191,7 +203,8 @@ func (w *worker[T]) unfenced() kv.Compare {
 // fence creates the worker's key, or raises its version. After that, no earlier claim can take
 // effect.
 func (w *worker[T]) fence(ctx context.Context) error {
-	set := kv.SetOp(workerKeys+w.name, nil)
+	host, _ := os.Hostname() // the process ID alone still helps
+	set := kv.SetOp(workerKeys+w.name, fmt.Append(nil, host, ":", os.Getpid()))
 	set.Lease = w.lease
 	txn := kv.Txn{If: []kv.Compare{w.unfenced()}, Then: []kv.Op{set}}
 	var refused error

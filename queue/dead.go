@@ -3,6 +3,7 @@ package queue
 import (
 	"context"
 	"iter"
+	"time"
 
 	"github.com/replkv/replkv/kv"
 )
@@ -12,8 +13,9 @@ type DeadLetter[T any] struct {
 	ID        string
 	Value     T
 	Attempts  int
-	LastError string // the first 2 KiB of the error of the last attempt
-	Err       error  // set if Value could not be decoded
+	LastError string    // the first 2 KiB of the error of the last attempt
+	Err       error     // set if Value could not be decoded
+	Died      time.Time // may be zero if the store was full
 }
 
 // DeadLetters yields the dead letters at one revision, in no particular order. The loop may call
@@ -21,7 +23,7 @@ type DeadLetter[T any] struct {
 func (q Queue[T]) DeadLetters(ctx context.Context) iter.Seq2[DeadLetter[T], error] {
 	return func(yield func(DeadLetter[T], error) bool) {
 		for j, err := range q.Jobs(ctx, Dead) {
-			if !yield(DeadLetter[T]{j.ID, j.Value, j.Attempts, j.LastError, j.Err}, err) {
+			if !yield(DeadLetter[T]{j.ID, j.Value, j.Attempts, j.LastError, j.Err, j.Died}, err) {
 				return
 			}
 		}
@@ -29,8 +31,11 @@ func (q Queue[T]) DeadLetters(ctx context.Context) iter.Seq2[DeadLetter[T], erro
 }
 
 // Retry puts a dead letter back into the queue, with all its attempts. It returns kv.ErrNotFound if
-// no dead letter has this ID.
+// no dead letter has this ID. A job of a [Group] goes to the end of that group.
 func (q Queue[T]) Retry(ctx context.Context, id string) error {
+	if isGrouped(id) {
+		return q.retryGrouped(ctx, id)
+	}
 	key := waitingKey(id, 0)
 	retry := leaveDead(id, kv.SetOp(key, nil))
 	if isUnique(id) {

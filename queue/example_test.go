@@ -41,6 +41,33 @@ func Example() {
 	// context canceled
 }
 
+func ExampleGroup() {
+	withStore(func(ctx context.Context, stop func(), db *replkv.DB) {
+		send := func(_ context.Context, endpoint, body string) error {
+			fmt.Println(endpoint, "gets", body)
+			if body == "paid" {
+				stop()
+			}
+			return nil
+		}
+
+		type Delivery struct{ Endpoint, Body string }
+		hooks := queue.Queue[Delivery]{Store: db, Prefix: "hooks/", Timeout: 10 * time.Second}
+		for _, body := range []string{"created", "paid"} {
+			_, err := hooks.Enqueue(ctx, Delivery{"shop-7", body}, queue.Group("shop-7"))
+			check(err)
+		}
+		err := hooks.Work(ctx, 256, func(ctx context.Context, job *queue.Job[Delivery]) error {
+			return send(ctx, job.Value.Endpoint, job.Value.Body) // gets "paid" only after "created"
+		})
+		fmt.Println(err)
+	})
+	// Output:
+	// shop-7 gets created
+	// shop-7 gets paid
+	// context canceled
+}
+
 func ExampleQueue_Job() {
 	withStore(func(ctx context.Context, _ func(), db *replkv.DB) {
 		reminders := queue.Queue[string]{Store: db, Prefix: "reminders/"}

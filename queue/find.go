@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -25,14 +26,15 @@ import (
 //   - has a key of Unique, and was last moved by a release before v0.9.0;
 //   - was added or rescheduled by a release before v0.7.0;
 //   - was rescheduled, and lacks the key that [Queue.Reschedule] writes to find it;
-//   - is run by a worker that could get no lease, as on a full store.
+//   - is run by a worker that could get no lease, as on a full store;
+//   - is the first of its [Group]. For a later one, it searches only that group.
 func (q Queue[T]) Job(ctx context.Context, id string) (State, Info[T], error) {
 	var job found
 	var info Info[T]
 	err := despiteCompaction(func() (err error) {
 		job, err = q.find(ctx, id, anyState)
 		if err == nil {
-			info, err = q.info(ctx, job.position, job.readAt)
+			info, err = q.info(ctx, job.position, job.readAt, map[string]string{})
 		}
 		return err
 	})
@@ -58,6 +60,7 @@ type scope int
 
 const (
 	anyState scope = iota
+	notDead
 	onlyWaiting
 )
 
@@ -82,9 +85,9 @@ func (q Queue[T]) find(ctx context.Context, id string, within scope) (found, err
 	switch {
 	case err != nil:
 		return found{}, err
-	case item.Key == "" && l.refused != nil && within == anyState:
+	case item.Key == "" && l.refused != nil && within != onlyWaiting:
 		return found{}, l.refused
-	case item.Key == "", within == onlyWaiting && !strings.HasPrefix(item.Key, waitingKeys):
+	case item.Key == "", within != anyState && strings.HasPrefix(item.Key, deadKeys):
 		return found{}, notDone(kv.ErrNotFound)
 	}
 	p, err := q.parse(item)
@@ -93,7 +96,7 @@ func (q Queue[T]) find(ctx context.Context, id string, within scope) (found, err
 	}
 	job := found{position: p, state: p.state(), readAt: l.rev, hinted: l.hinted}
 	if within == onlyWaiting && job.state == Running {
-		return found{}, notDone(kv.ErrNotFound)
+		return found{}, notDone(fmt.Errorf("%w: job %s is running, and only Abort stops it", kv.ErrNotFound, id))
 	}
 	return job, nil
 }
@@ -144,7 +147,7 @@ func (l *lookup) run(ctx context.Context) (kv.Item, error) {
 		item.Key = first // a wrapper that adds a prefix to keys may not remove it from the results of a Txn
 		return item, nil
 	}
-	for _, place := range []func(context.Context) (kv.Item, error){l.followMark, l.followHint, l.dead, l.running} {
+	for _, place := range []func(context.Context) (kv.Item, error){l.followMark, l.followHint, l.dead, l.running, l.inLine} {
 		item, err := place(ctx)
 		if errors.Is(err, kv.ErrPermissionDenied) {
 			l.refused = cmp.Or(l.refused, err)
@@ -152,7 +155,11 @@ func (l *lookup) run(ctx context.Context) (kv.Item, error) {
 			return item, err
 		}
 	}
-	return l.search(ctx, waitingKeys) // a job that has failed is usually among the first
+	// A job that has failed is usually among the first.
+	if item, err := l.search(ctx, kv.Prefix(waitingKeys).Before(lineKeys)); err != nil || item.Key != "" {
+		return item, err
+	}
+	return l.search(ctx, kv.Prefix(readyKeys))
 }
 
 func (l *lookup) followMark(ctx context.Context) (kv.Item, error) {
@@ -190,7 +197,19 @@ func (l *lookup) follow(ctx context.Context, pointer kv.Item) (kv.Item, error) {
 
 func (l *lookup) dead(ctx context.Context) (kv.Item, error) { return l.get(ctx, deadKeys+l.id) }
 
-func (l *lookup) running(ctx context.Context) (kv.Item, error) { return l.search(ctx, runningKeys) }
+func (l *lookup) running(ctx context.Context) (kv.Item, error) {
+	return l.search(ctx, kv.Prefix(runningKeys))
+}
+
+func (l *lookup) inLine(ctx context.Context) (kv.Item, error) {
+	if !isGrouped(l.id) {
+		return kv.Item{}, nil
+	}
+	if turn, _ := l.get(ctx, turnKeys+l.id); turn.Key != "" { // an error only costs the search
+		return l.get(ctx, lineKey(l.id, heldPlace))
+	}
+	return l.search(ctx, kv.Prefix(line(l.id)))
+}
 
 func (l *lookup) get(ctx context.Context, key string) (kv.Item, error) {
 	item, err := l.keys.Get(ctx, key, kv.AtLeast(l.rev), kv.AtRevision(l.rev))
@@ -200,9 +219,9 @@ func (l *lookup) get(ctx context.Context, key string) (kv.Item, error) {
 	return item, err
 }
 
-// search reads the moving keys with a prefix, until it meets the job's.
-func (l *lookup) search(ctx context.Context, prefix string) (kv.Item, error) {
-	for item, err := range l.keys.Scan(ctx, kv.Prefix(prefix), kv.AtLeast(l.rev), kv.AtRevision(l.rev)) {
+// search reads the moving keys in r, until it meets the job's.
+func (l *lookup) search(ctx context.Context, r kv.Range) (kv.Item, error) {
+	for item, err := range l.keys.Scan(ctx, r, kv.AtLeast(l.rev), kv.AtRevision(l.rev)) {
 		if err != nil || idIn(item.Key) == l.id {
 			return item, err
 		}

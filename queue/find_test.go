@@ -138,14 +138,16 @@ func TestJobInEachState(t *testing.T) {
 		wantJob(t, q, id, queue.Ready, queue.Info[string]{Value: "a", Due: time.Now()})
 
 		result := make(chan error)
+		started := time.UnixMilli(time.Now().UnixMilli())
 		stop := work(t, workers, 1, func(context.Context, *job) error { return <-result })
 		defer stop()
 		wantCounts(t, workers, queue.Counts{Delayed: 200, Running: 1})
-		wantJob(t, q, id, queue.Running, queue.Info[string]{Value: "a", Attempts: 1})
+		wantJob(t, q, id, queue.Running, queue.Info[string]{Value: "a", Attempts: 1, Started: started, Worker: thisProcess(t)})
 		wantNotFound(t, "Cancel of a running job", q.Cancel(ctx, id))
+		died := time.UnixMilli(time.Now().UnixMilli())
 		result <- queue.ErrPermanent
 		wantCounts(t, workers, queue.Counts{Delayed: 200, Dead: 1})
-		wantJob(t, q, id, queue.Dead, queue.Info[string]{Value: "a", Attempts: 1, LastError: queue.ErrPermanent.Error()})
+		wantJob(t, q, id, queue.Dead, queue.Info[string]{Value: "a", Attempts: 1, LastError: queue.ErrPermanent.Error(), Died: died})
 		wantNotFound(t, "Reschedule of a dead letter", q.Reschedule(ctx, id, 0))
 
 		must(t, q.Retry(ctx, id))

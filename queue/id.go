@@ -134,6 +134,17 @@ func uniquePrefix(key string) string {
 
 func isUnique(id string) bool { return len(id) == idLength && strings.HasPrefix(id, uniqueMark) }
 
+// groupMark begins the ID of a job with a key of Group, and no other. 60 bits of the key's hash
+// follow, and 60 random ones, because a line can be far longer than the twins of a unique job.
+const groupMark, groupPrefixLength = "G0", 14
+
+// groupPrefix returns how the IDs of the jobs of a group begin.
+func groupPrefix(key string) string {
+	return groupMark + uniquePrefix(key)[len(uniqueMark):groupPrefixLength]
+}
+
+func isGrouped(id string) bool { return len(id) == idLength && strings.HasPrefix(id, groupMark) }
+
 // periodMark begins the ID of a periodic job, and no other: it is neither hexadecimal nor base32.
 // The period follows, as nanoseconds in base 36. The ID is the only place for it that workers of
 // all releases keep, and delete with the job.

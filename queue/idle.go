@@ -132,7 +132,7 @@ func (w *worker[T]) idle(ctx context.Context, pending kv.Range, rev kv.Revision)
 func (w *worker[T]) lookAhead(ctx context.Context, pending kv.Range, rev kv.Revision) (*outlook, error) {
 	o := &outlook{seat: *w.seat.Load(), step: min(max(2*w.claimTime, minStep), maxStep), jobs: map[string]prospect{}}
 	limit := min(minOutlook+2*o.seat.of, maxOutlook/2)
-	delayed, err := w.list(ctx, pending, kv.Limit(limit), kv.AtLeast(rev))
+	delayed, err := w.q.list(ctx, pending.Before(lineKeys), kv.Limit(limit), kv.AtLeast(rev))
 	if len(delayed) == limit {
 		o.horizon = delayed[limit-1].due
 	}
@@ -147,7 +147,7 @@ func (w *worker[T]) note(o *outlook, events []kv.Event) error {
 	o.seat = *w.seat.Load()
 	now := time.Now()
 	for _, e := range events {
-		if e.Kind == kv.EventDelete {
+		if e.Kind == kv.EventDelete || inLine(e.Item.Key) {
 			delete(o.jobs, e.Item.Key)
 			continue
 		}

@@ -15,9 +15,11 @@ var (
 	// ErrPermanent makes a job a dead letter without further attempts, if its error wraps
 	// ErrPermanent.
 	ErrPermanent = errors.New("permanent failure")
-	// ErrLost means that an attempt no longer has its job. Either the job is already finished, or
+	// ErrLost means that an attempt no longer has its job. The job is finished or aborted, or
 	// the worker has lost its lease, and another attempt takes over.
 	ErrLost = errors.New("this attempt no longer has the job")
+
+	errTimeout = fmt.Errorf("the attempt has reached the queue's Timeout: %w", context.DeadlineExceeded)
 )
 
 // Job is one attempt to run a job.
@@ -58,10 +60,10 @@ func (j *Job[T]) Finish(tx *kv.Tx) error {
 }
 
 // run makes one attempt at a job that the worker has claimed, and stores the result.
-func (w *worker[T]) run(p position) {
+func (w *worker[T]) run(ctx context.Context, p position, s *slot) {
 	defer w.release(p)
 	job := &Job[T]{ID: p.id, Attempt: p.Attempts, LastError: p.Error, Period: periodOf(p.id),
-		store: w.q.Store, prefix: w.q.Prefix, at: p, finishing: new(atomic.Bool)}
+		store: w.q.Store, prefix: w.q.Prefix, at: p, finishing: &s.finishing}
 	err := errors.New("the job's goroutine has exited")
 	defer func() {
 		interrupted := w.ctx.Err() != nil
@@ -69,12 +71,16 @@ func (w *worker[T]) run(p position) {
 		ctx, cancel := w.withGrace()
 		defer cancel()
 		// If this fails, Work is stopping, and another worker rescues the job.
-		if w.settle(ctx, job, err, interrupted) == nil && isUnique(p.id) {
+		switch {
+		case w.settle(ctx, job, err, interrupted) != nil:
+		case isUnique(p.id):
 			w.retry(ctx, func(ctx context.Context) error { return w.passTurn(ctx, p.id, p.rev) })
 			w.sweep(ctx)
+		case err != nil || s.finishing.Load():
+			w.retry(ctx, func(ctx context.Context) error { return w.q.passOn(ctx, p.id) })
 		}
 	}()
-	err = guard(func() error { return w.attempt(job) })
+	err = guard(func() error { return w.attempt(ctx, job) })
 	w.logPanic(p, err)
 }
 
@@ -90,11 +96,14 @@ func (w *worker[T]) settle(ctx context.Context, job *Job[T], result error, inter
 		if result != nil {
 			return w.fail(ctx, p, result, interrupted)
 		}
+		if isGrouped(p.id) {
+			return w.q.finishGrouped(ctx, p)
+		}
 		return w.commit(ctx, p.remove())
 	})
 }
 
-func (w *worker[T]) attempt(job *Job[T]) error {
+func (w *worker[T]) attempt(ctx context.Context, job *Job[T]) error {
 	var raw kv.Item
 	var missing error
 	err := w.retry(w.ctx, func(ctx context.Context) (err error) {
@@ -113,5 +122,10 @@ func (w *worker[T]) attempt(job *Job[T]) error {
 		return err
 	}
 	job.Value = e.Value
-	return w.do(w.ctx, job)
+	if w.q.Timeout > 0 {
+		var cancel func()
+		ctx, cancel = context.WithTimeoutCause(ctx, w.q.Timeout, errTimeout)
+		defer cancel()
+	}
+	return w.do(ctx, job)
 }

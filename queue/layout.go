@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
@@ -20,12 +21,15 @@ const (
 	delayedKeys = waitingKeys + "delayed/" // + the time when it is due + "/" + ID
 	runningKeys = "running/"               // + worker + "/" + ID
 	deadKeys    = "dead/"                  // + ID
-	workerKeys  = "workers/"               // + worker; attached to the worker's lease
+	workerKeys  = "workers/"               // + worker; holds host:pid, and is attached to the worker's lease
 	seenKeys    = "seen/"                  // + the key of Dedup; holds the ID, and has a TTL
 	everyKeys   = "every/"                 // + the name that Repeat was given; holds when the latest period began
 	latestKeys  = "latest/"                // + the same name; holds the ID of the latest job
 	movedKeys   = "moved/"                 // + ID; a hint with a TTL, which holds the key that Reschedule gave the job
 	uniqueKeys  = "unique/"                // + the beginning of an ID, and more; see mark.go
+	turnKeys    = "turns/"                 // + the ID of the job that has its group's turn; see group.go
+	lineKeys    = delayedKeys + "~"        // + the beginning of an ID + "/" + a place + "/" + never + "/" + ID
+	pausedKeys  = "paused/"                // alone for the queue; + the beginning of an ID for a group, and then holds its key
 )
 
 // streaksKey holds the streaks of a periodic job. It is beside the record, so that the same rights
@@ -79,11 +83,21 @@ type history struct {
 	// WrongKeys is how often the job's function has lacked an encryption key since the last attempt
 	// that counted.
 	WrongKeys int `json:"wrongKeys,omitempty"`
+	// Since is when the job was claimed, became a dead letter or joined a line, in Unix milliseconds.
+	Since int64 `json:"since,omitempty"`
 }
 
 func (h history) setOp(key string) kv.Op {
 	raw, _ := json.Marshal(h) // cannot fail for these types
 	return kv.SetOp(key, raw)
+}
+
+// since returns Since, or the zero time if that is unknown.
+func (h history) since() time.Time {
+	if h.Since == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(h.Since)
 }
 
 // position is a job's moving key.
@@ -114,6 +128,21 @@ func (q Queue[T]) parse(item kv.Item) (p position, err error) {
 		return p, notDone(fmt.Errorf("%w: key %q is not a job; delete it, or give the queue another Prefix", kv.ErrCorrupt, q.Prefix+item.Key))
 	}
 	return p, nil
+}
+
+// list returns the positions in r.
+func (q Queue[T]) list(ctx context.Context, r kv.Range, opts ...kv.ScanOption) (out []position, err error) {
+	for item, err := range q.keys().Scan(ctx, r, opts...) {
+		if err != nil {
+			return nil, err
+		}
+		p, err := q.parse(item)
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, p)
+	}
+	return out, nil
 }
 
 // leave returns a transaction that replaces p's key with whatever ops do, unless the job has

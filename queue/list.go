@@ -35,14 +35,19 @@ func (q Queue[T]) ranges(s State) ([]kv.Range, error) {
 type Info[T any] struct {
 	ID        string
 	Value     T
-	Due       time.Time // when it may run; zero if it is running or dead
+	Due       time.Time // when it may run; zero if it is running or dead, or waits for its group
 	Attempts  int       // includes the one that is running
 	LastError string    // the first 2 KiB of the error of the latest attempt that has failed
 	Err       error     // set if Value could not be decoded
+
+	// These are zero in other states, and may be zero if the store was full.
+	Started time.Time // when the attempt began, if the job is running
+	Worker  string    // the host name and the process ID of that attempt, as host:pid; "" once its lease has ended
+	Died    time.Time // when the job became a dead letter
 }
 
 // Jobs yields the jobs in a state, at one revision. Delayed ones are in the order in which they
-// become due. The loop may change the queue. If an error occurs, it is yielded in the last pair.
+// become due, followed by those that wait for their groups. The loop may change the queue. If an error occurs, it is yielded in the last pair.
 func (q Queue[T]) Jobs(ctx context.Context, s State) iter.Seq2[Info[T], error] {
 	return func(yield func(Info[T], error) bool) {
 		ranges, err := q.ranges(s)
@@ -54,6 +59,7 @@ func (q Queue[T]) Jobs(ctx context.Context, s State) iter.Seq2[Info[T], error] {
 			yield(Info[T]{}, err)
 			return
 		}
+		workers := map[string]string{}
 		var loop readat.Loop
 		inLoop := loop.Context(ctx)
 		for rows, err := range q.rowsAt(ctx, ranges, rev) {
@@ -63,7 +69,7 @@ func (q Queue[T]) Jobs(ctx context.Context, s State) iter.Seq2[Info[T], error] {
 				p, err := q.parse(row)
 				if err == nil {
 					loop.Reach(valueKeys + p.id)
-					job, err = q.info(inLoop, p, rev)
+					job, err = q.info(inLoop, p, rev, workers)
 				}
 				if !yield(job, err) || err != nil {
 					return
@@ -117,12 +123,36 @@ func valueKeysOf(rows []kv.Item) []string {
 	return keys
 }
 
-// info reads the value of a job, and describes the job.
-func (q Queue[T]) info(ctx context.Context, p position, rev kv.Revision) (Info[T], error) {
+// info reads the value of a job, and describes the job. workers keeps the processes that it has read.
+func (q Queue[T]) info(ctx context.Context, p position, rev kv.Revision, workers map[string]string) (Info[T], error) {
 	raw, err := q.keys().Get(ctx, valueKeys+p.id, kv.AtLeast(rev), kv.AtRevision(rev))
 	if err != nil && !errors.Is(err, kv.ErrNotFound) {
 		return Info[T]{}, err
 	}
 	e, err := q.values().Decode(raw, err)
-	return Info[T]{p.id, e.Value, p.due, p.Attempts, p.Error, err}, nil
+	info := Info[T]{
+		ID:        p.id,
+		Value:     e.Value,
+		Attempts:  p.Attempts,
+		LastError: p.Error,
+		Err:       err,
+	}
+	if !inLine(p.key) {
+		info.Due = p.due
+	}
+	switch p.state() {
+	case Dead:
+		info.Died = p.since()
+	case Running:
+		info.Started = p.since()
+	}
+	if _, known := workers[p.worker]; !known && p.worker != "" {
+		key, err := q.keys().Get(ctx, workerKeys+p.worker, kv.AtLeast(rev), kv.AtRevision(rev))
+		if err != nil && !errors.Is(err, kv.ErrNotFound) && !errors.Is(err, kv.ErrPermissionDenied) {
+			return Info[T]{}, err
+		}
+		workers[p.worker] = string(key.Value)
+	}
+	info.Worker = workers[p.worker]
+	return info, nil
 }

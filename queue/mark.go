@@ -2,11 +2,9 @@ package queue
 
 import (
 	"context"
-	"errors"
 	"strings"
 	"sync"
 
-	"github.com/replkv/replkv/internal/base/walk"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -133,8 +131,7 @@ func (w *worker[T]) deleteStale(ctx context.Context, marks []mark) error {
 	if len(steps) == 0 {
 		return nil
 	}
-	tooLarge := func(err error) bool { return errors.Is(err, kv.ErrTooLarge) }
-	return walk.Divide(steps, tooLarge, func(some []kv.Op) error { return w.commit(ctx, kv.Txn{Then: some}) })
+	return divided(func(some []kv.Op) error { return w.commit(ctx, kv.Txn{Then: some}) })(steps)
 }
 
 // A call of Work checks sweepMarks marks after its first attempt at a unique job, and then after

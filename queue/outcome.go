@@ -163,6 +163,9 @@ func (w *worker[T]) fail(ctx context.Context, p position, cause error, interrupt
 		cause = fmt.Errorf("handle an error of type %T: %w", cause, broken)
 		s = w.q.counted(p, cause.Error())
 	}
+	if s.dead {
+		s.Since = time.Now().UnixMilli()
+	}
 	res, err := w.move(ctx, p, s.key(p), s.history)
 	if kv.OutcomeOf(err) != kv.OutcomeDone {
 		return err
@@ -178,5 +181,6 @@ func (w *worker[T]) fail(ctx context.Context, p position, cause error, interrupt
 
 func (h history) shortened() history {
 	h.Error = h.Error[:min(len(h.Error), shortErrorBytes)]
+	h.Since = 0
 	return h
 }

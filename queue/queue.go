@@ -18,7 +18,7 @@
 //
 // Jobs begin roughly in the order in which they became due. Delays and pauses use the clocks of the
 // processes that enqueue and work, so they are off by the difference between these clocks. A job
-// without a delay never waits for a clock.
+// without a delay never waits for a clock. For a strict order, put the jobs into a [Group].
 package queue
 
 import (
@@ -61,6 +61,10 @@ type Queue[T any] struct {
 	// Drain is how long running jobs may go on after the context of Work is done. Their own
 	// contexts end then.
 	Drain time.Duration
+	// Timeout ends the context of each attempt after this time. If the function then returns an
+	// error, the attempt has failed and counts. A function that ignores its context keeps its job.
+	// The default is 0, which means no limit.
+	Timeout time.Duration
 	// OnFailure, if set, is called after each attempt that has failed, by the worker that has
 	// recorded that. It is for logs and metrics, and must be safe for concurrent use.
 	//
@@ -89,6 +93,9 @@ type options struct {
 
 	unique    bool
 	uniqueKey string
+
+	grouped  bool
+	groupKey string
 }
 
 func optionsOf(opts []Option) (o options) {
@@ -115,7 +122,7 @@ func Dedup(key string, window time.Duration) Option {
 // Enqueue adds a job and returns its ID. If the outcome of a failed call is unknown, calling it
 // again may add the job twice, unless you use Dedup.
 func (q Queue[T]) Enqueue(ctx context.Context, value T, opts ...Option) (id string, err error) {
-	if o := optionsOf(opts); o.dedup || o.unique {
+	if o := optionsOf(opts); o.dedup || o.unique || o.grouped {
 		_, err = q.Store.Update(ctx, func(tx *kv.Tx) error {
 			id, err = q.EnqueueIn(tx, value, opts...)
 			return err
@@ -157,8 +164,16 @@ func (q Queue[T]) add(tx *kv.Tx, id string, value T, opts ...Option) (string, er
 	if err := q.validate(); err != nil {
 		return "", err
 	}
-	if o.unique && o.uniqueKey == "" {
-		return "", noUniqueKey()
+	switch {
+	case o.unique && o.uniqueKey == "":
+		return "", noKey("Unique")
+	case !o.grouped:
+	case o.groupKey == "":
+		return "", noKey("Group")
+	case o.unique || o.delay > 0:
+		return "", invalid("Group cannot be combined with Unique or Delay")
+	default:
+		id = withRandomEnd([]byte(groupPrefix(o.groupKey)))
 	}
 	own := tx.For(q.Store).Sub(q.Prefix)
 	if o.dedup {
@@ -195,6 +210,9 @@ func (q Queue[T]) insert(tx *kv.Tx, id string, value T, delay time.Duration) err
 		return err
 	}
 	own := tx.For(q.Store).Sub(q.Prefix)
+	if isGrouped(id) {
+		return join(own, id)
+	}
 	key := firstKey(id)
 	if key == "" { // a periodic or unique job
 		key = waitingKey(id, delay)
@@ -208,7 +226,7 @@ func (q Queue[T]) insert(tx *kv.Tx, id string, value T, delay time.Duration) err
 // Counts is the number of jobs in each state.
 type Counts struct {
 	Ready   int64 // waiting for a worker
-	Delayed int64 // waiting for a delay or a backoff to pass
+	Delayed int64 // waiting for a delay or a backoff to pass, or for its group
 	Running int64
 	Dead    int64
 }
@@ -237,8 +255,8 @@ func (q Queue[T]) validate() error {
 	switch {
 	case q.Prefix == "":
 		return invalid("the queue has no Prefix")
-	case q.MaxAttempts < 0 || q.Drain < 0:
-		return invalid("MaxAttempts %d or Drain %v is negative", q.MaxAttempts, q.Drain)
+	case q.MaxAttempts < 0 || q.Drain < 0 || q.Timeout < 0:
+		return invalid("MaxAttempts %d, Drain %v or Timeout %v is negative", q.MaxAttempts, q.Drain, q.Timeout)
 	case kv.ValidateLeaseTTL(q.leaseTTL()) != nil:
 		return invalid("LeaseTTL %v is not between %v and %v", q.LeaseTTL, kv.MinLeaseTTL, kv.MaxLongLeaseTTL)
 	}
@@ -248,6 +266,8 @@ func (q Queue[T]) validate() error {
 func (q Queue[T]) leaseTTL() time.Duration { return cmp.Or(q.LeaseTTL, concurrency.DefaultTTL) }
 
 func notDone(err error) error { return &kv.Error{Op: "queue", Outcome: kv.OutcomeNotDone, Err: err} }
+
+func noKey(option string) error { return invalid("the key of %s is empty", option) }
 
 func invalid(format string, args ...any) error {
 	return notDone(fmt.Errorf("%w: %s", kv.ErrInvalidArgument, fmt.Sprintf(format, args...)))

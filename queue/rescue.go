@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -14,15 +15,16 @@ var (
 	errStuck  = errors.New("the worker's lease was revoked, and the job did not stop")
 )
 
-// rescue ends the attempts of workers whose leases have ended, and then waits until another lease
-// ends. All workers do this, so that it does not depend on any one of them. It ends no attempt
+// rescue ends the attempts of workers whose leases have ended, and stops this worker's aborted ones.
+// It then waits until another lease ends. All workers do this, so that it does not depend on any one of them. It ends no attempt
 // before truce.
 func (w *worker[T]) rescue(ctx context.Context, truce time.Time) error {
 	var rev kv.Revision
-	running, err := w.list(ctx, kv.Prefix(runningKeys), kv.ReadAt(&rev))
+	running, err := w.q.list(ctx, kv.Prefix(runningKeys), kv.ReadAt(&rev))
 	if err != nil {
 		return err
 	}
+	w.stopAborted(running, rev, nil)
 	alive := map[string]bool{}
 	for item, err := range w.keys.Scan(ctx, kv.Prefix(workerKeys), kv.AtLeast(rev), kv.AtRevision(rev)) {
 		if err != nil {
@@ -31,6 +33,10 @@ func (w *worker[T]) rescue(ctx context.Context, truce time.Time) error {
 		alive[item.Key[len(workerKeys):]] = true
 	}
 	w.seat.Store(seatOf(w.name, alive))
+	if w.departed && w.seat.Load().index == 0 { // one worker is enough
+		wait.Wake(w.repairs)
+	}
+	w.departed = false
 	if time.Now().Before(truce) {
 		ctx, cancel := context.WithDeadline(ctx, truce)
 		defer cancel()
@@ -44,7 +50,7 @@ func (w *worker[T]) rescue(ctx context.Context, truce time.Time) error {
 			if err := w.fail(ctx, p, cause, false); err != nil {
 				return err
 			}
-			if err := w.passTurn(ctx, p.id, p.rev); err != nil {
+			if err := errors.Join(w.passTurn(ctx, p.id, p.rev), w.q.passOn(ctx, p.id)); err != nil {
 				return err
 			}
 		}
@@ -61,7 +67,13 @@ func (w *worker[T]) awaitDeparture(ctx context.Context, alive map[string]bool, r
 		}
 		for _, e := range change.Events {
 			if e.Kind == kv.EventDelete {
+				w.departed = true
 				return nil
+			}
+			if e.Item.Key == workerKeys+w.name {
+				if err := w.noticeAbort(ctx, change.Revision); err != nil {
+					return err
+				}
 			}
 			alive[e.Item.Key[len(workerKeys):]] = true
 		}

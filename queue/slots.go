@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -23,6 +24,10 @@ type slot struct {
 	alone    bool
 	returned bool         // only the result is left to store
 	revoked  *atomic.Bool // of its worker
+
+	cancel    context.CancelCauseFunc // ends the context of the job's function
+	leaseless bool
+	finishing atomic.Bool // see Job
 }
 
 // stuck reports whether the attempt goes on although its lease was revoked.
@@ -31,8 +36,19 @@ func (s *slot) stuck() bool { return !s.returned && s.revoked.Load() }
 func (w *worker[T]) start(p position) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.running[p.attempt()] = &slot{began: time.Now(), alone: p.Alone, revoked: &w.revoked}
-	w.jobs.Go(func() { w.run(p) })
+	ctx, cancel := context.WithCancelCause(w.ctx)
+	s := &slot{
+		began:     time.Now(),
+		alone:     p.Alone,
+		revoked:   &w.revoked,
+		cancel:    cancel,
+		leaseless: p.Claimed,
+	}
+	w.running[p.attempt()] = s
+	w.jobs.Go(func() {
+		defer cancel(nil)
+		w.run(ctx, p, s)
+	})
 }
 
 func (c *crew[T]) returned(p position) {
@@ -45,10 +61,7 @@ func (c *crew[T]) release(p position) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.running, p.attempt())
-	select {
-	case c.freed <- struct{}{}:
-	default:
-	}
+	wait.Wake(c.freed)
 }
 
 // whyLost returns why an attempt without a lease has failed, or nil if this crew is going to store

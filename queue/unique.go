@@ -46,7 +46,7 @@ func (q Queue[T]) UniqueID(ctx context.Context, key string) (string, error) {
 		return "", err
 	}
 	if key == "" {
-		return "", noUniqueKey()
+		return "", noKey("Unique")
 	}
 	marks, err := q.viewMarks(ctx, waitingMarks(uniquePrefix(key)), maxTwins)
 	if err != nil {
@@ -59,8 +59,6 @@ func (q Queue[T]) UniqueID(ctx context.Context, key string) (string, error) {
 	}
 	return "", notDone(kv.ErrNotFound)
 }
-
-func noUniqueKey() error { return invalid("the key of Unique is empty") }
 
 const (
 	// maxTwins is how many marks of one key are read. More twins can wait only after Retry.

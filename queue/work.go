@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/concurrency"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -42,7 +43,7 @@ import (
 //
 // Unless the error wraps ErrPermanent, a failed attempt does not count towards MaxAttempts if:
 //
-//   - do returns its error after its context has ended.
+//   - do returns its error after its context has ended, unless Queue.Timeout has ended that.
 //   - do returns kv.ErrQuota.
 //   - The worker cannot decrypt the job's value, because it has the wrong keys of package encrypt.
 //     The failure is reported, and the job runs again after a few seconds.
@@ -90,11 +91,8 @@ func endsAfter(parent context.Context, d time.Duration) (context.Context, func()
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(parent))
 	unhook := context.AfterFunc(parent, func() {
-		select {
-		case <-time.After(d):
-			cancel()
-		case <-ctx.Done():
-		}
+		sleep(ctx, d)
+		cancel()
 	})
 	return ctx, func() { unhook(); cancel() }
 }
@@ -138,6 +136,9 @@ type worker[T any] struct {
 
 	revoked atomic.Bool          // the lease was taken away while the worker could still renew it
 	seat    atomic.Pointer[seat] // set by rescue
+	repairs chan struct{}        // wakes repair
+
+	departed bool // a worker has gone since rescue last ran; used only by rescue
 
 	// Used only by dispatch:
 	version   int64         // of the worker's key; see fence
@@ -160,7 +161,11 @@ const (
 
 // shift runs one worker until it takes no more jobs. Its jobs may go on, and keep its lease alive.
 func (c *crew[T]) shift() {
-	w := &worker[T]{crew: c, batch: maxClaims}
+	w := &worker[T]{
+		crew:    c,
+		batch:   maxClaims,
+		repairs: make(chan struct{}, 1),
+	}
 	w.seat.Store(&seat{of: 1})
 	w.ctx, w.lose = context.WithCancel(c.jobsCtx)
 	w.intake, w.retire = context.WithCancel(w.ctx)
@@ -227,14 +232,7 @@ func (w *worker[T]) holdLease(ctx context.Context, session *concurrency.Session)
 }
 
 // sleep waits for d, and reports whether ctx has lasted that long.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
+func sleep(ctx context.Context, d time.Duration) bool { return wait.Pause(ctx, nil, d) == nil }
 
 // work dispatches jobs, unless or until there is an error.
 func (w *worker[T]) work(err error) {
@@ -244,25 +242,25 @@ func (w *worker[T]) work(err error) {
 	if err == nil && w.lapsed.Swap(false) {
 		truce = time.Now().Add(w.q.leaseTTL())
 	}
-	var rescue sync.WaitGroup
-	rescue.Go(func() {
-		for w.retry(w.intake, func(ctx context.Context) error { return w.rescue(ctx, truce) }) == nil {
+	watching := w.intake
+	if w.lease != 0 {
+		watching = w.ctx // a job can be aborted while it drains
+	}
+	w.workers.Go(func() {
+		for w.retry(watching, func(ctx context.Context) error { return w.rescue(ctx, truce) }) == nil {
 		}
 	})
+	w.workers.Go(w.repair)
 	for err == nil {
 		err = w.dispatch()
 	}
 	w.retire()
-	rescue.Wait()
 }
 
 func (w *worker[T]) awaitJobs(patience time.Duration) {
 	ended := make(chan struct{})
 	w.workers.Go(func() { w.jobs.Wait(); close(ended) })
-	select {
-	case <-ended:
-	case <-time.After(patience):
-	}
+	wait.Pause(context.Background(), ended, patience)
 }
 
 // retry calls fn until it succeeds. It returns an error only if the worker is stopping.
@@ -320,19 +318,4 @@ func (w *worker[T]) commit(ctx context.Context, t kv.Txn) error {
 		return err
 	}
 	return nil
-}
-
-// list returns the positions in r.
-func (w *worker[T]) list(ctx context.Context, r kv.Range, opts ...kv.ScanOption) (out []position, err error) {
-	for item, err := range w.keys.Scan(ctx, r, opts...) {
-		if err != nil {
-			return nil, err
-		}
-		p, err := w.q.parse(item)
-		if err != nil {
-			return nil, err
-		}
-		out = append(out, p)
-	}
-	return out, nil
 }

@@ -76,7 +76,7 @@ var importRules = []importRule{
 
 	{
 		why: "processes that do not embed the store also use kv, so it must not add dependencies",
-		in:  []string{"kv"}, only: []string{"std", "./kv", "./tuple", "./internal/base/capability", "./internal/base/retry", "./internal/base/lineage", "./internal/base/opkind", "./internal/base/jsonvalue", "./internal/base/sealed", "./internal/base/walk", "./internal/base/readat"},
+		in:  []string{"kv"}, only: []string{"std", "./kv", "./tuple", "./internal/base/capability", "./internal/base/hidden", "./internal/base/retry", "./internal/base/lineage", "./internal/base/opkind", "./internal/base/jsonvalue", "./internal/base/sealed", "./internal/base/walk", "./internal/base/readat"},
 	},
 	{
 		why: "kv imports these",
@@ -135,7 +135,7 @@ var importRules = []importRule{
 	},
 	{
 		why: "queues must work with the embedded store and with package client",
-		in:  []string{"queue"}, only: []string{"std", "./kv", "./concurrency", "./internal/base/capability", "./internal/base/retry", "./internal/base/walk", "./internal/base/keywalk", "./internal/base/sealed", "./internal/base/readat"},
+		in:  []string{"queue"}, only: []string{"std", "./kv", "./concurrency", "./internal/base/capability", "./internal/base/retry", "./internal/base/walk", "./internal/base/keywalk", "./internal/base/sealed", "./internal/base/readat", "./internal/base/hidden", "./internal/base/wait"},
 	},
 	{
 		why: "the transport must not interpret what it sends",

@@ -3,7 +3,7 @@ package main
 import "slices"
 
 // mutants is the whole table, grouped by the affected part of the code.
-var mutants = slices.Concat(ofTheLog, ofSnapshots, ofReplication, ofReads, ofSessions, ofTransactions, ofApply, ofTheSweep, ofInterruptions, ofWatches, ofLeases, ofLocks, ofMembers, ofOwners, ofFiles, ofBackups, ofLifecycles, ofLiveness, ofReadiness, ofRepairs)
+var mutants = slices.Concat(ofTheLog, ofSnapshots, ofReplication, ofReads, ofSessions, ofTransactions, ofApply, ofTheSweep, ofInterruptions, ofWatches, ofLeases, ofLocks, ofMembers, ofOwners, ofFiles, ofBackups, ofLifecycles, ofLiveness, ofReadiness, ofRepairs, ofQueues)
 
 // Patterns for the messages from the simulation's checkers.
 const (
