@@ -275,6 +275,18 @@ tests:
       - {series: 'replkv_queue_backlog_age_seconds{job="replkv",instance="b",queue="mails/"}', values: 200x30}
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="ReplkvQueueBacklog",alertstate="firing"})', eval_time: 20m, exp_samples: []}
+  - name: "GroupBacklog and JobRunsLong: a job hangs in one queue, and another queue has short waits"
+    interval: 1m
+    input_series:
+      - {series: 'replkv_queue_running_age_seconds{job="replkv",instance="a",queue="hooks/"}', values: 0+60x80 0x10}
+      - {series: 'replkv_queue_group_backlog_age_seconds{job="replkv",instance="a",queue="hooks/"}', values: 0+60x80 0x10}
+      - {series: 'replkv_queue_running_age_seconds{job="replkv",instance="a",queue="mails/"}', values: 600x90}
+      - {series: 'replkv_queue_group_backlog_age_seconds{job="replkv",instance="a",queue="mails/"}', values: 600x90}
+    promql_expr_test:
+      - {expr: 'count by (queue) (ALERTS{alertname="ReplkvGroupBacklog",alertstate="firing"})', eval_time: 40m, exp_samples: [{labels: '{queue="hooks/"}', value: 1}]}
+      - {expr: 'count by (queue) (ALERTS{alertname="ReplkvJobRunsLong",alertstate="firing"})', eval_time: 40m, exp_samples: []}
+      - {expr: 'count by (queue) (ALERTS{alertname="ReplkvJobRunsLong",alertstate="firing"})', eval_time: 70m, exp_samples: [{labels: '{queue="hooks/"}', value: 1}]}
+      - {expr: 'count(ALERTS{alertname=~"ReplkvGroupBacklog|ReplkvJobRunsLong",alertstate="firing"})', eval_time: 85m, exp_samples: []}
   - name: "DeadLetters: a deploy replaces the process, and a job dies before its first scrape"
     interval: 1m
     input_series:

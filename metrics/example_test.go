@@ -41,5 +41,7 @@ func ExampleNewQueueCollector() {
 	}
 	// Output:
 	// replkv_queue_backlog_age_seconds
+	// replkv_queue_group_backlog_age_seconds
 	// replkv_queue_jobs
+	// replkv_queue_running_age_seconds
 }

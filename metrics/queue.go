@@ -16,15 +16,17 @@ import (
 )
 
 const (
-	queueAgeName  = "replkv_queue_backlog_age_seconds"
-	queueJobsName = "replkv_queue_jobs"
+	queueAgeName        = "replkv_queue_backlog_age_seconds"
+	queueGroupAgeName   = "replkv_queue_group_backlog_age_seconds"
+	queueRunningAgeName = "replkv_queue_running_age_seconds"
+	queueJobsName       = "replkv_queue_jobs"
 )
 
 // queueTimeout limits how long a scrape waits for a queue. Prometheus waits 10 s by default.
 const queueTimeout = 2 * time.Second
 
 // NewQueueCollector returns a collector for one queue. It exports the number of jobs in each state,
-// and the age of the oldest job that is due. Register one collector for each queue:
+// and the queue's BacklogAge, GroupBacklogAge and RunningAge. Register one collector for each queue:
 //
 //	registry.MustRegister(metrics.NewQueueCollector(mails, nil))
 //
@@ -34,10 +36,10 @@ const queueTimeout = 2 * time.Second
 // SubStore's prefix. All queues in a registry need the same label names. The label state is
 // reserved.
 //
-// Each scrape reads the age, and waits at most 2 s. If that read fails, for example without a
+// Each scrape reads BacklogAge and RunningAge, and waits at most 2 s. If that fails, for example without a
 // quorum or after the store has been closed, the scrape succeeds without the queue's metrics.
 //
-// Counting reads every job, so the collector reuses the counts for 30 s. A count that takes longer
+// Counting reads every job, so the collector reuses the counts and GroupBacklogAge for 30 s. A count that takes longer
 // than the scrape continues for up to a minute, or until the store is closed. Until the count ends,
 // scrapes get the previous counts, unless these are more than 3 minutes old.
 //
@@ -46,15 +48,22 @@ func NewQueueCollector[T any](q queue.Queue[T], labels prometheus.Labels) promet
 	all := prometheus.Labels{"queue": queueLabel(q.Prefix)}
 	maps.Copy(all, labels)
 	c := &queueCollector{
-		ageDesc:  prometheus.NewDesc(queueAgeName, "How long the oldest job that is due has been waiting; 0 if no job is due.", nil, all),
-		jobsDesc: prometheus.NewDesc(queueJobsName, "Jobs in each state, from a recent count.", []string{"state"}, all),
+		groupAgeDesc:   prometheus.NewDesc(queueGroupAgeName, "How long the oldest job has been waiting for earlier jobs of its group, from a recent count; paused groups do not count.", nil, all),
+		runningAgeDesc: prometheus.NewDesc(queueRunningAgeName, "How long the oldest attempt has been running; 0 if none is.", nil, all),
+		ageDesc:        prometheus.NewDesc(queueAgeName, "How long the oldest job that is due has been waiting; 0 if no job is due.", nil, all),
+		jobsDesc:       prometheus.NewDesc(queueJobsName, "Jobs in each state, from a recent count.", []string{"state"}, all),
 	}
 	if q.Store == nil || q.Prefix == "" {
 		c.ageDesc = prometheus.NewInvalidDesc(errors.New("the queue needs a Store and a Prefix"))
 	}
 	c.age = q.BacklogAge
+	c.runningAge = q.RunningAge
 	q.Store = freshRevision{q.Store}
-	c.counts.count = q.Counts
+	c.counts.count = func(ctx context.Context) (n queueCounts, err error) {
+		n.groupAge, n.groupErr = q.GroupBacklogAge(ctx)
+		n.Counts, err = q.Counts(ctx)
+		return n, err
+	}
 	return c
 }
 
@@ -75,14 +84,17 @@ func (s freshRevision) Revision(ctx context.Context, _ ...kv.ReadOption) (kv.Rev
 }
 
 type queueCollector struct {
-	ageDesc, jobsDesc *prometheus.Desc
-	age               func(context.Context) (time.Duration, error)
-	counts            countCache
+	ageDesc, groupAgeDesc, runningAgeDesc, jobsDesc *prometheus.Desc
+
+	age, runningAge func(context.Context) (time.Duration, error)
+	counts          countCache
 }
 
 // Describe implements prometheus.Collector.
 func (c *queueCollector) Describe(out chan<- *prometheus.Desc) {
 	out <- c.ageDesc
+	out <- c.groupAgeDesc
+	out <- c.runningAgeDesc
 	out <- c.jobsDesc
 }
 
@@ -97,9 +109,15 @@ func (c *queueCollector) Collect(out chan<- prometheus.Metric) {
 		return
 	}
 	out <- metric(c.ageDesc, prometheus.GaugeValue, age.Seconds())
+	if age, err := c.runningAge(ctx); err == nil {
+		out <- metric(c.runningAgeDesc, prometheus.GaugeValue, age.Seconds())
+	}
 	n, ok := c.counts.get(ctx)
 	if !ok {
 		return
+	}
+	if n.groupErr == nil {
+		out <- metric(c.groupAgeDesc, prometheus.GaugeValue, n.groupAge.Seconds())
 	}
 	for state, jobs := range map[queue.State]int64{queue.Ready: n.Ready, queue.Delayed: n.Delayed, queue.Running: n.Running, queue.Dead: n.Dead} {
 		out <- metric(c.jobsDesc, prometheus.GaugeValue, float64(jobs), string(state))

@@ -248,3 +248,25 @@ func TestQueueWithoutQuorum(t *testing.T) {
 		}
 	})
 }
+
+func TestAgesOfHangingGroup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mails := mailsIn(replkvtest.Open(t))
+		enqueue(t, mails, queue.Group("ann"))
+		var worker sync.WaitGroup
+		t.Cleanup(worker.Wait)
+		worker.Go(func() {
+			mails.Work(t.Context(), 2, func(ctx context.Context, _ *queue.Job[string]) error {
+				<-ctx.Done()
+				return ctx.Err()
+			})
+		})
+		time.Sleep(20 * time.Second)
+		enqueue(t, mails, queue.Group("ann"))
+		time.Sleep(40 * time.Second)
+		wantTexts(t, "of a group that hangs", timedScrape(t, NewQueueCollector(mails, nil)),
+			mailsAge+"0\n",
+			`replkv_queue_running_age_seconds{queue="mails/"} 60`,
+			`replkv_queue_group_backlog_age_seconds{queue="mails/"} 40`)
+	})
+}

@@ -14,15 +14,22 @@ const (
 	maxCountAge  = 3 * time.Minute // from the start of a count until no scrape gets its result
 )
 
+// queueCounts has the figures of a queue whose cost grows with its jobs.
+type queueCounts struct {
+	queue.Counts
+	groupAge time.Duration
+	groupErr error // the caller may be allowed to count, but not to read pauses
+}
+
 // countCache shares the counts of a queue between scrapes, and runs one count at a time. A count
 // has its own goroutine, so that a queue can be counted even if that takes longer than a scrape.
 type countCache struct {
-	count func(context.Context) (queue.Counts, error)
+	count func(context.Context) (queueCounts, error)
 
 	mu      sync.Mutex
 	running *runningCount // nil if there is none
 	next    time.Time     // when the next count may start
-	counts  queue.Counts
+	counts  queueCounts
 	expires time.Time // zero if there are no counts
 }
 
@@ -33,7 +40,7 @@ type runningCount struct {
 
 // get returns recent counts, or false if there are none. If a count is due or running, get waits
 // for that count until ctx is done.
-func (c *countCache) get(ctx context.Context) (queue.Counts, bool) {
+func (c *countCache) get(ctx context.Context) (queueCounts, bool) {
 	if running := c.startIfDue(); running != nil {
 		select {
 		case <-running.done:
