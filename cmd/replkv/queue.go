@@ -29,30 +29,41 @@ func queueAt(db *cluster, prefix string) rawQueue {
 	return rawQueue{Store: db.Client, Prefix: prefix, Codec: rawCodec{}}
 }
 
+// queueFolders are the folders of which one has keys if a queue has jobs, workers or pauses.
+var queueFolders = []string{"dead/", "values/", "workers/", "paused/"}
+
 // meantQueue returns the prefix of the queue that a user means by name. That is name itself, unless
-// it has no jobs, and name with a separator has dead letters.
-func meantQueue(ctx context.Context, db *cluster, name string) (string, error) {
+// it is no queue, and name with a separator has keys in one of the folders.
+func meantQueue(ctx context.Context, db *cluster, name string, folders ...string) (prefix string, exists bool, _ error) {
+	look := queueFolders
 	for _, prefix := range []string{name, name + "/", name + ":"} {
-		switch n, err := queueAt(db, prefix).Counts(ctx); {
-		case errors.Is(err, kv.ErrPermissionDenied) && prefix != name:
-		case err != nil:
-			return "", err
-		case n.Dead > 0, prefix == name && n != (queue.Counts{}):
-			return prefix, nil
+		for _, folder := range look {
+			for _, err := range db.Scan(ctx, kv.Prefix(prefix+folder), kv.KeysOnly(), kv.Limit(1)) {
+				if !errors.Is(err, kv.ErrPermissionDenied) {
+					return prefix, true, err
+				}
+			}
 		}
+		look = folders
 	}
-	return name, nil
+	return name, false, nil
 }
 
+const queueNameHelp = "QUEUE may be mails for the prefix mails/, unless there is a queue with the exact prefix mails."
+
 func (a *app) queueCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "queue", Short: "List job queues, and retry or discard dead letters (jobs that have failed for good)", Example: "  replkv queue ls"}
-	cmd.AddCommand(withClient(patience, &cobra.Command{Use: "ls [PREFIX]", Short: "List the queues that have jobs or workers", Args: cobra.MaximumNArgs(1),
-		Long: "List the queues that have jobs or workers. It reads all other keys below PREFIX to find them.\n" +
-			"It begins with the top folders, and a terminal shows the queues found so far.", Example: "  replkv queue ls tenants/a/"}, a.listQueues),
-		withClient(patience, &cobra.Command{Use: "dead QUEUE", Short: "List the dead letters of a queue", Args: cobra.ExactArgs(1),
+	cmd := &cobra.Command{Use: "queue", Short: "List job queues and their jobs, pause them, abort jobs, and retry or discard dead letters", Example: "  replkv queue ls"}
+	cmd.AddCommand(withClient(patience, &cobra.Command{Use: "ls [PREFIX]", Short: "List the queues that have jobs, workers or pauses", Args: cobra.MaximumNArgs(1),
+		Long: "List the queues that have jobs, workers or pauses. It reads all other keys below PREFIX to find them.\n" +
+			"It begins with the top folders, and a terminal shows the queues found so far. --json names the paused groups.", Example: "  replkv queue ls tenants/a/"}, a.listQueues),
+		a.jobsCommand(),
+		withClient(patience, &cobra.Command{Use: "dead QUEUE", Short: "List the dead letters of a queue (jobs that have failed for good)", Args: cobra.ExactArgs(1),
 			Example: "  replkv queue dead mails/"}, a.listDead),
 		a.deadCommand("retry", "Put dead letters back into their queue", rawQueue.Retry),
-		a.deadCommand("discard", "Delete dead letters", rawQueue.Discard))
+		a.deadCommand("discard", "Delete dead letters", rawQueue.Discard),
+		a.abortCommand(),
+		a.pauseCommand("pause", "Keep workers from taking the jobs of a queue or a group; running jobs go on", rawQueue.Pause, rawQueue.PauseGroup),
+		a.pauseCommand("resume", "End the pause of a queue or a group", rawQueue.Resume, rawQueue.ResumeGroup))
 	return cmd
 }
 
@@ -64,59 +75,28 @@ func (a *app) listQueues(ctx context.Context, db *cluster, args []string) error 
 	if a.json {
 		return a.printJSON(map[string]any{"queues": append([]inventory.Queue{}, found.Queues...)})
 	}
-	t := newTable(a.out, "QUEUE", "READY", "DELAYED", "RUNNING", "DEAD")
+	t := newTable(a.out, "QUEUE", "READY", "DELAYED", "RUNNING", "DEAD", "PAUSED")
 	for _, q := range found.Queues {
-		t.row(cell(q.Prefix), fmt.Sprint(q.Ready), fmt.Sprint(q.Delayed), fmt.Sprint(q.Running), fmt.Sprint(q.Dead))
+		paused := map[bool]string{true: "yes", false: "no"}[q.Paused]
+		if n := len(q.PausedGroups); n > 0 && !q.Paused {
+			paused = fmt.Sprint("groups:", n)
+		}
+		t.row(cell(q.Prefix), fmt.Sprint(q.Ready), fmt.Sprint(q.Delayed), fmt.Sprint(q.Running), fmt.Sprint(q.Dead), paused)
 	}
 	return t.print()
-}
-
-func (a *app) listDead(ctx context.Context, db *cluster, args []string) error {
-	prefix, err := meantQueue(ctx, db, args[0])
-	if err != nil {
-		return err
-	}
-	if prefix != args[0] {
-		fmt.Fprintf(a.err, "these are the dead letters of queue %s\n", line(prefix))
-	}
-	none := true
-	for d, err := range queueAt(db, prefix).DeadLetters(ctx) {
-		none = false
-		switch item := itemJSON(kv.Item{Value: d.Value}); {
-		case err != nil:
-		case a.json:
-			err = a.printJSON(struct {
-				ID          string  `json:"id"`
-				Attempts    int     `json:"attempts"`
-				Error       string  `json:"error"`
-				Value       *string `json:"value,omitempty"`
-				ValueBase64 string  `json:"valueBase64,omitempty"`
-			}{d.ID, d.Attempts, d.LastError, item.Value, item.ValueBase64})
-		default:
-			_, err = fmt.Fprintf(a.out, "%s\t%d attempts\t%s\t%s\n", line(d.ID), d.Attempts, line(d.LastError), valueText(d.Value, line))
-		}
-		if err != nil {
-			return err
-		}
-	}
-	if none {
-		fmt.Fprintf(a.err, "no dead letters begin with %s; replkv queue ls shows the queues\n", line(args[0]))
-	}
-	return nil
 }
 
 func (a *app) deadCommand(verb, short string, do func(rawQueue, context.Context, string) error) *cobra.Command {
 	var all bool
 	cmd := withClient(patience, &cobra.Command{Use: verb + " QUEUE [ID...]", Short: short, Args: cobra.MinimumNArgs(1),
-		Long: short + ". Exit code 4 if there is no such dead letter.\n" +
-			"QUEUE may be mails for the prefix mails/, unless a queue with the exact prefix mails has jobs.\nWith --all, write the exact prefix.",
+		Long:    short + ". Exit code 4 if there is no such dead letter.\n" + queueNameHelp + "\nWith --all, write the exact prefix.",
 		Example: "  replkv queue " + verb + " mails/ --all"},
 		func(ctx context.Context, db *cluster, args []string) error {
 			ids := args[1:]
 			if all == (len(ids) > 0) {
 				return badUsage("give either IDs or --all")
 			}
-			prefix, err := meantQueue(ctx, db, args[0])
+			prefix, _, err := meantQueue(ctx, db, args[0], "dead/")
 			if err != nil {
 				return err
 			}
@@ -155,4 +135,50 @@ func (a *app) deadCommand(verb, short string, do func(rawQueue, context.Context,
 		})
 	cmd.Flags().BoolVar(&all, "all", false, verb+" all dead letters of the queue")
 	return cmd
+}
+
+func (a *app) abortCommand() *cobra.Command {
+	return withClient(patience, &cobra.Command{
+		Use:     "abort QUEUE ID",
+		Short:   "Delete a job that waits or runs, and end the context of its attempt",
+		Long:    "Delete a job that waits or runs, and end the context of its attempt. Exit code 4 if there is no such job.\n" + queueNameHelp,
+		Args:    cobra.ExactArgs(2),
+		Example: "  replkv queue abort mails/ G0KQ3ZJ5Y6XW2NB4T7CD5MHR3A",
+	}, func(ctx context.Context, db *cluster, args []string) error {
+		prefix, _, err := meantQueue(ctx, db, args[0], "values/")
+		if err == nil {
+			err = queueAt(db, prefix).Abort(ctx, args[1])
+		}
+		if errors.Is(err, kv.ErrNotFound) {
+			return fmt.Errorf("no job %s waits or runs in queue %s: %w", line(args[1]), line(prefix), kv.ErrNotFound)
+		}
+		return err
+	})
+}
+
+func (a *app) pauseCommand(verb, short string, all func(rawQueue, context.Context) error, one func(rawQueue, context.Context, string) error) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     verb + " QUEUE",
+		Short:   short,
+		Long:    short + ".\n" + queueNameHelp,
+		Args:    cobra.ExactArgs(1),
+		Example: "  replkv queue " + verb + " hooks/ --group endpoint-7",
+	}
+	group := cmd.Flags().String("group", "", verb+" only the jobs with this `KEY` of queue.Group")
+	return withClient(patience, cmd, func(ctx context.Context, db *cluster, args []string) error {
+		prefix, exists, err := meantQueue(ctx, db, args[0], queueFolders...)
+		switch {
+		case err != nil:
+			return err
+		case exists:
+		case strings.TrimRight(prefix, "/:") == prefix: // the separator is probably missing
+			return fmt.Errorf("queue %s has no jobs or workers; give its prefix in full, such as mails/: %w", line(prefix), kv.ErrNotFound)
+		default:
+			fmt.Fprintf(a.err, "queue %s has no jobs or workers; replkv queue ls shows the queues\n", line(prefix))
+		}
+		if cmd.Flags().Changed("group") { // an empty key is an error, and must not stand for the whole queue
+			return one(queueAt(db, prefix), ctx, *group)
+		}
+		return all(queueAt(db, prefix), ctx)
+	})
 }

@@ -76,7 +76,7 @@ func (f *finder) noteIndexes(ctx context.Context, item kv.Item) error {
 // The walk must skip no more than that, because another queue may be below the same prefix.
 func (f *finder) similarJobs(key string) string {
 	prefix, kind := splitQueueKey(key)
-	if !f.reported[prefix] || kind == runningKeys || kind == workerKeys || kind == hintKeys {
+	if !f.reported[prefix] || kind == runningKeys || kind == workerKeys || kind == hintKeys || kind == pausedKeys {
 		return ""
 	}
 	return key[:len(prefix)+len(kind)+1]

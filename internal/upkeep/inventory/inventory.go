@@ -12,7 +12,7 @@ import (
 	"github.com/replkv/replkv/queue"
 )
 
-// Queue is a queue that has jobs or workers.
+// Queue is a queue that has jobs, workers or pauses.
 type Queue struct {
 	Prefix  string `json:"prefix"`
 	Ready   int64  `json:"ready"`
@@ -20,6 +20,9 @@ type Queue struct {
 	Running int64  `json:"running"`
 	Dead    int64  `json:"dead"`
 	Counted bool   `json:"-"` // false if the search ended before the jobs were counted
+
+	Paused       bool     `json:"paused,omitempty"`
+	PausedGroups []string `json:"pausedGroups,omitempty"` // their keys
 }
 
 // Index is an index in a table's list.
@@ -113,12 +116,23 @@ func (r Result) sort(prefix string) {
 
 func (q *Queue) count(ctx context.Context, s kv.Store) error {
 	n, err := queue.Queue[struct{}]{Store: s, Prefix: q.Prefix}.Counts(ctx)
-	if err == nil {
-		q.Ready, q.Delayed = n.Ready, n.Delayed
-		q.Running, q.Dead = n.Running, n.Dead
-		q.Counted = true
+	if err != nil {
+		return err
 	}
-	return err
+	q.Ready, q.Delayed = n.Ready, n.Delayed
+	q.Running, q.Dead = n.Running, n.Dead
+	q.Counted = true
+	for pause, err := range kv.Sub(s, q.Prefix).Scan(ctx, kv.Prefix(pausedKeys)) {
+		switch {
+		case err != nil:
+			return err
+		case pause.Key == pausedKeys:
+			q.Paused = true
+		default:
+			q.PausedGroups = append(q.PausedGroups, string(pause.Value))
+		}
+	}
+	return nil
 }
 
 func (x *Index) count(ctx context.Context, s kv.KV) (err error) {

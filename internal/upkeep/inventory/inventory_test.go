@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -110,7 +111,12 @@ func TestSplitQueueKey(t *testing.T) {
 		"dead/" + someID[1:]:                          "",
 		"dead/" + strings.ToLower(someID):             "",
 		"sessions/" + someWorker:                      "",
-		someID:                                        "",
+		"turns/" + someID:                             turnKeys,
+		"paused/":                                     pausedKeys,
+		"paused/" + someID[:groupLength]:              pausedKeys,
+		"paused/video":                                "",
+		"waiting/delayed/~G0KQ3ZJ5Y6XW2N/-/-/" + someStamp + "/" + someID: delayedKeys,
+		someID: "",
 	} {
 		for _, queue := range []string{"", "q", "values/\xff/", "hosts/0123456789ab"} {
 			prefix, kind := splitQueueKey(queue + rest)
@@ -168,7 +174,7 @@ func TestSearchBeginsWithTopFolders(t *testing.T) {
 		defer cancel()
 		found, err := search.Run(ctx, &slowStore{Store: db, slowPrefix: "large/"})
 		want := []Queue{{Prefix: "large/"}, {Prefix: "messages/", Ready: 1, Counted: true}}
-		if !slices.Equal(found.Queues, want) || len(found.Indexes) != 2 || found.Complete || !errors.Is(err, context.DeadlineExceeded) {
+		if !reflect.DeepEqual(found.Queues, want) || len(found.Indexes) != 2 || found.Complete || !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("a search that timed out has returned %+v, %v; want %+v, two indexes, and an incomplete result", found, err, want)
 		}
 

@@ -11,8 +11,12 @@ const (
 	valueKeys   = "values/"
 	workerKeys  = "workers/"
 	hintKeys    = "moved/" // a hint can outlive its job
+	lineKeys    = delayedKeys + "~G0"
+	turnKeys    = "turns/"
+	pausedKeys  = "paused/"
 
 	idLength     = 26
+	groupLength  = 14
 	workerLength = 16
 	stampLength  = 25
 )
@@ -21,7 +25,7 @@ func inID(c byte) bool     { return '0' <= c && c <= '9' || 'A' <= c && c <= 'Z'
 func inWorker(c byte) bool { return '0' <= c && c <= '9' || 'a' <= c && c <= 'f' }
 func inStamp(c byte) bool  { return '0' <= c && c <= '9' || c == 'T' || c == '.' }
 
-// OfQueue reports whether a key has the form of one that a queue writes for a job or a worker.
+// OfQueue reports whether a key has the form of one that a queue writes for a job, a worker or a pause.
 func OfQueue(key string) bool {
 	_, kind := splitQueueKey(key)
 	return kind != ""
@@ -36,7 +40,13 @@ func splitQueueKey(key string) (prefix, kind string) {
 	}
 	folder, ok := cutName(key, idLength, inID)
 	if !ok {
-		return "", ""
+		if folder, ok := cutName(key, groupLength, inID); ok {
+			key = folder
+		}
+		return cutKind(key, pausedKeys)
+	}
+	if i := strings.LastIndex(folder, lineKeys); i >= 0 {
+		return folder[:i], delayedKeys
 	}
 	parent := strings.TrimSuffix(folder, "/")
 	// A queue's prefix and "dead" can together look like the name of a worker.
@@ -46,7 +56,7 @@ func splitQueueKey(key string) (prefix, kind string) {
 	if above, ok := cutName(parent, stampLength, inStamp); ok {
 		return cutKind(above, readyKeys, delayedKeys)
 	}
-	return cutKind(folder, deadKeys, valueKeys, hintKeys)
+	return cutKind(folder, deadKeys, valueKeys, hintKeys, turnKeys)
 }
 
 // cutName returns the folder of a key, if exactly n valid bytes follow the key's last slash.
