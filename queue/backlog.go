@@ -16,22 +16,17 @@ import (
 //
 // BacklogAge reads two keys, however many jobs there are. It needs a quorum. The result is off by
 // the difference between this process's clock and that of the process that has queued the job.
-func (q Queue[T]) BacklogAge(ctx context.Context) (age time.Duration, _ error) {
+func (q Queue[T]) BacklogAge(ctx context.Context) (time.Duration, error) {
 	rev, err := q.revision(ctx)
-	over, _ := delays()
-	for _, r := range []kv.Range{kv.Prefix(readyKeys), over} {
-		var oldest []position
-		if err == nil {
-			oldest, err = q.list(ctx, r, kv.Limit(1), kv.KeysOnly(), kv.AtLeast(rev))
-		}
-		for _, p := range oldest {
-			age = max(age, time.Since(p.due))
-		}
-	}
 	if err != nil {
 		return 0, err
 	}
-	return age, nil
+	over, _ := delays()
+	oldest, err := q.due(ctx, over, 1, &rev)
+	if len(oldest) == 0 {
+		return 0, err
+	}
+	return max(time.Since(oldest[0].due), 0), nil
 }
 
 // GroupBacklogAge returns how long the oldest job has been waiting for earlier jobs of its [Group], or

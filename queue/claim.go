@@ -25,9 +25,11 @@ func (w *worker[T]) dispatch() error {
 	n := min(w.free(), w.batch)
 	var jobs []position
 	err := w.retry(w.intake, func(ctx context.Context) error {
-		var rev kv.Revision
+		// A stale read saves a round trip, and does no harm: claims have conditions, and the watch
+		// begins at rev.
+		rev := w.seen
 		over, pending := delays()
-		due, err := w.due(ctx, over, n+w.spread, &rev)
+		due, err := w.q.due(ctx, over, n+w.spread, &rev)
 		jobs = choose(due, n)
 		if err != nil || len(due) > 0 {
 			return err
@@ -45,15 +47,14 @@ func (w *worker[T]) dispatch() error {
 	return w.claim(slices.DeleteFunc(jobs, func(p position) bool { return p.Alone }))
 }
 
-// due returns up to n jobs that are ready, or whose delay is in over, oldest first.
-func (w *worker[T]) due(ctx context.Context, over kv.Range, n int, rev *kv.Revision) ([]position, error) {
-	// A stale read saves a round trip, and does no harm: claims have conditions, and the watch
-	// begins at rev.
-	ready, err := w.q.list(ctx, kv.Prefix(readyKeys), kv.Limit(n), kv.AtLeast(w.seen), kv.ReadAt(rev))
+// due returns up to n jobs that are ready, or whose delay is in over, oldest first. It reads at rev or
+// later, and sets rev to the revision at which it has read the ready ones.
+func (q Queue[T]) due(ctx context.Context, over kv.Range, n int, rev *kv.Revision) ([]position, error) {
+	ready, err := q.list(ctx, kv.Prefix(readyKeys), kv.Limit(n), kv.AtLeast(*rev), kv.ReadAt(rev))
 	if err != nil {
 		return nil, err
 	}
-	due, err := w.q.list(ctx, over, kv.Limit(n), kv.AtLeast(*rev))
+	due, err := q.list(ctx, over, kv.Limit(n), kv.AtLeast(*rev))
 	if err != nil {
 		return nil, err
 	}

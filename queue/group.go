@@ -108,11 +108,11 @@ func (q Queue[T]) nextInLine(ctx context.Context, rest kv.Range, rev kv.Revision
 }
 
 // handOver returns a transaction that passes a job's turn to the next job, or deletes it if the line
-// is empty. It fails if that is no longer right, and a full store admits it. It is empty if the job
-// has no turn at rev or later.
+// is empty. It fails if that is no longer right, and a full store admits it. It is empty unless the job
+// still has the turn that it had at rev. A later one belongs to a job that was retried.
 func (q Queue[T]) handOver(ctx context.Context, id string, rev kv.Revision) (kv.Txn, error) {
 	turn, err := q.keys().Get(ctx, turnKeys+id, kv.AtLeast(rev))
-	if errors.Is(err, kv.ErrNotFound) {
+	if errors.Is(err, kv.ErrNotFound) || turn.ModRevision > rev {
 		return kv.Txn{}, nil
 	} else if err != nil {
 		return kv.Txn{}, err
@@ -136,8 +136,8 @@ func alive(id string) kv.Txn {
 	return kv.Txn{If: []kv.Compare{kv.Exists(valueKeys + id), kv.Absent(deadKeys + id)}}
 }
 
-// passOn passes on the turn of a job that is gone or dead. It does nothing for any other job. Such a
-// job cannot come back with the same turn, because Retry waits for passOn.
+// passOn passes on the turn of a job that is gone or dead. It does nothing for any other job. A
+// dead letter cannot come back with the same turn, because Retry first passes that on.
 func (q Queue[T]) passOn(ctx context.Context, id string) error {
 	for isGrouped(id) {
 		now, err := q.keys().Txn(ctx, alive(id))
@@ -148,13 +148,6 @@ func (q Queue[T]) passOn(ctx context.Context, id string) error {
 		if err != nil || txn.Then == nil {
 			return err
 		}
-		// handOver may have read the new turn of a job that was retried since.
-		txn.If = append(txn.If, kv.Compare{
-			Range:  kv.Key(turnKeys + id),
-			Target: kv.TargetModRevision,
-			Is:     kv.Less,
-			Number: int64(now.Revision) + 1,
-		})
 		if res, err := q.keys().Txn(ctx, txn); err != nil || res.Succeeded {
 			return err
 		}
