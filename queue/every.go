@@ -106,18 +106,26 @@ func (q Queue[T]) Repeat(ctx context.Context, name string, s Schedule, value T, 
 }
 
 func (r repetition) validate() error {
-	switch d, fixed := r.schedule.(Interval); {
-	case r.name == "":
+	if r.name == "" {
 		return invalid("a periodic job needs a name")
-	case r.schedule == nil:
-		return invalid("the periodic job %q has no schedule", r.name)
-	case fixed && time.Duration(d) < time.Second:
-		return invalid("the periodic job %q needs a period of at least a second; it has %v", r.name, time.Duration(d))
 	}
-	if d, ok := r.schedule.(daily); ok {
-		if err := d.validate(); err != nil {
-			return invalid("the periodic job %q: %v", r.name, err)
+	switch s := r.schedule.(type) {
+	case nil:
+		return invalid("the periodic job %q has no schedule", r.name)
+	case Interval:
+		if time.Duration(s) < time.Second {
+			return invalid("the periodic job %q needs a period of at least a second; it has %v", r.name, time.Duration(s))
 		}
+	case daily:
+		if s.err != nil {
+			return invalid("the periodic job %q: %v", r.name, s.err)
+		}
+	case zoned:
+		if s.loc == nil {
+			return invalid("the periodic job %q: the location of InZone is nil", r.name)
+		}
+		r.schedule = s.readings
+		return r.validate()
 	}
 	return nil
 }

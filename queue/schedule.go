@@ -3,7 +3,7 @@ package queue
 import "time"
 
 // Schedule says when the periods of Repeat begin. Interval, Daily and the schedules of most cron
-// libraries implement it.
+// libraries implement it. InZone makes a cron library's schedule follow the local clocks.
 type Schedule interface {
 	// Next returns the first beginning after t, or the zero time if there is none. t is in UTC, so
 	// a schedule for a local time must know its location. Next is called by the goroutine of

@@ -7,7 +7,30 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/concurrency"
+	"github.com/replkv/replkv/queue"
 )
+
+// Weekly returns a schedule for Queue.Repeat with one period in each week, which begins when the
+// clocks in loc show that day and time. That also holds in a week in which they change. The schedule
+// of a cron library can take the place of weekly.
+func Weekly(day time.Weekday, hour, minute int, loc *time.Location) queue.Schedule {
+	return queue.InZone(weekly{day, hour, minute}, loc)
+}
+
+// weekly is like the cron line "MINUTE HOUR * * DAY". It knows only UTC, as InZone requires.
+type weekly struct {
+	day    time.Weekday
+	hour   int
+	minute int
+}
+
+func (w weekly) Next(t time.Time) time.Time {
+	next := time.Date(t.Year(), t.Month(), t.Day()+int(w.day-t.Weekday()), w.hour, w.minute, 0, 0, time.UTC)
+	if !next.After(t) {
+		return next.AddDate(0, 0, 7)
+	}
+	return next
+}
 
 // Once runs a task that is due at a certain time. All members call Once at that time. One of them
 // runs the task while the others wait. If that member dies, the next one runs the task. Once returns

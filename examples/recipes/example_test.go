@@ -97,6 +97,21 @@ func ExampleFollow() {
 	// true
 }
 
+func ExampleWeekly() {
+	berlin, err := time.LoadLocation("Europe/Berlin")
+	check(err)
+	sundays := Weekly(time.Sunday, 2, 30, berlin)
+	at := time.Date(2026, time.March, 20, 0, 0, 0, 0, time.UTC)
+	for range 3 {
+		at = sundays.Next(at)
+		fmt.Println(at)
+	}
+	// Output:
+	// 2026-03-22 02:30:00 +0100 CET
+	// 2026-03-29 03:00:00 +0200 CEST
+	// 2026-04-05 02:30:00 +0200 CEST
+}
+
 func ExampleOnce() {
 	db, end := open()
 	defer end()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -94,6 +95,81 @@ func checkDailyAround(t *testing.T, at time.Time) {
 			}
 		}
 	}
+}
+
+// readings is a Schedule with these times, in order. It must get its arguments in UTC.
+type readings []string
+
+func (r readings) Next(t time.Time) time.Time {
+	for _, text := range r {
+		if next, _ := time.ParseInLocation("2006-01-02 15:04", text, t.Location()); next.After(t) {
+			return next
+		}
+	}
+	return time.Time{}
+}
+
+func TestInZoneWhenClocksChange(t *testing.T) {
+	for name, c := range map[string]struct {
+		zone     string
+		schedule readings
+		want     []string
+	}{
+		"skipped times count as one": {
+			"Europe/Berlin",
+			readings{"2025-03-30 01:30", "2025-03-30 02:00", "2025-03-30 02:30", "2025-03-30 03:00", "2025-03-30 03:30"},
+			[]string{"03-30 01:30 +0100", "03-30 03:00 +0200", "03-30 03:30 +0200"},
+		},
+		"repeated times count once": {
+			"America/New_York",
+			readings{"2025-11-02 01:00", "2025-11-02 01:30", "2025-11-02 02:00"},
+			[]string{"11-02 01:00 -0400", "11-02 01:30 -0400", "11-02 02:00 -0500"},
+		},
+		"a skipped day has no period": {
+			"Pacific/Apia",
+			readings{"2011-12-30 09:00", "2012-01-06 09:00"},
+			[]string{"01-06 09:00 +1400"},
+		},
+	} {
+		loc, err := time.LoadLocation(c.zone)
+		must(t, err)
+		s := queue.InZone(c.schedule, loc)
+		var got []string
+		for at := s.Next(time.Unix(0, 0)); !at.IsZero(); at = s.Next(at.UTC()) {
+			got = append(got, at.Format("01-02 15:04 -0700"))
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestInZoneDuringTheRepeatedHour(t *testing.T) {
+	berlin, err := time.LoadLocation("Europe/Berlin")
+	must(t, err)
+	second := time.Date(2025, time.October, 26, 1, 10, 0, 0, time.UTC) // the clocks show 02:10 again
+	got := queue.InZone(queue.Interval(30*time.Minute), berlin).Next(second)
+	if want := second.Add(50 * time.Minute); !got.Equal(want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestBadInZone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := jobs{Store: replkvtest.Open(t), Prefix: "q/"}
+		for cause, s := range map[string]queue.Schedule{
+			"location of InZone": queue.InZone(queue.Interval(time.Hour), nil),
+			"no schedule":        queue.InZone(nil, time.UTC),
+			"at least a second":  queue.InZone(queue.Interval(0), time.UTC),
+			"hour of Daily":      queue.InZone(queue.Daily(24, 0, time.UTC), time.UTC),
+			"no period":          queue.InZone(readings{}, time.UTC),
+		} {
+			err := q.Repeat(t.Context(), "a", s, "a")
+			if !errors.Is(err, kv.ErrInvalidArgument) || !strings.Contains(err.Error(), cause) || !s.Next(time.Now()).IsZero() {
+				t.Errorf("Repeat returned %v, want an error with %q", err, cause)
+			}
+		}
+	})
 }
 
 func TestBadDaily(t *testing.T) {
