@@ -32,7 +32,9 @@ func TestLoad(t *testing.T) {
 		db := replkvtest.Open(t)
 		load := func(text string) (records.Counts, error) {
 			l := &records.Loader{DB: revoking{db, 5}}
-			err := (&app{out: io.Discard, err: io.Discard}).load(t.Context(), "import", l, records.Read(strings.NewReader(text), records.FormatOwn, io.Discard))
+			err := (&app{out: io.Discard, err: io.Discard}).load(t.Context(), "import", l, func(ctx context.Context) error {
+				return l.Load(ctx, records.Read(strings.NewReader(text), records.FormatOwn, io.Discard))
+			})
 			return l.Counts(), err
 		}
 		var text strings.Builder

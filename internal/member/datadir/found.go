@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path/filepath"
 	"slices"
 
 	"github.com/hashicorp/raft"
@@ -119,11 +118,6 @@ func (d *Dir) ArchiveMemo() []byte { return d.note(memoName) }
 func (d *Dir) SetArchiveMemo(b []byte) error {
 	d.notes.Store(memoName, b)
 	return disk.WriteFile(d.cfg.FS, d.cfg.path(memoName), b)
-}
-
-// OpenState opens only the state of a directory that Restore or Rebuild has just created.
-func OpenState(dir string, o store.Options) (*store.Store, error) {
-	return store.Open(filepath.Join(dir, stateName), o)
 }
 
 // ctxReader is a reader that fails once ctx has ended.

@@ -122,6 +122,7 @@ func addLeases(ctx context.Context, items []kv.Item, ids []kv.LeaseID, leases Le
 // LeasesOfState returns the finder for a state that no member runs.
 func LeasesOfState(state *store.Store) LeaseFinder { return storedLeases{state} }
 
+// storedLeases finds no lease if state is nil.
 type storedLeases struct{ state *store.Store }
 
 func (storedLeases) Close() {}
@@ -129,6 +130,9 @@ func (storedLeases) Close() {}
 func (storedLeases) Follow(context.Context, []*LeasedItem) error { return nil }
 
 func (s storedLeases) Find(_ context.Context, ids []kv.LeaseID) ([]leasemove.Info, error) {
+	if s.state == nil {
+		return make([]leasemove.Info, len(ids)), nil
+	}
 	rows, err := hidden.Of(s.state).Rows.Find(ids)
 	if err != nil {
 		return nil, err

@@ -10,7 +10,7 @@ import (
 
 // ItemJSON is the JSON form of an item. Keys and values that are not text are base64-encoded.
 type ItemJSON struct {
-	Event       string      `json:"event,omitempty"` // put or delete; only for watch
+	Event       string      `json:"event,omitempty"` // put or delete; only for watch and copy --dry-run
 	Key         string      `json:"key,omitempty"`
 	KeyBase64   string      `json:"keyBase64,omitempty"`
 	Value       *string     `json:"value,omitempty"`

@@ -22,20 +22,21 @@ type Counts struct {
 	Expired int64 `json:"expired"` // left out because their lease has ended
 	// OfIndexes counts the keys that were left out because they belong to indexes that exist.
 	OfIndexes int64 `json:"ofIndexes,omitempty"`
+	Deleted   int64 `json:"deleted,omitempty"` // because of --delete
 }
 
 // String returns the summary that the commands print.
 func (c Counts) String() string {
 	text := fmt.Sprintf("%d keys written", c.Written)
-	if c.Existed > 0 {
-		text += fmt.Sprintf(", %d left alone because they exist", c.Existed)
+	add := func(n int64, what string) {
+		if n > 0 {
+			text += fmt.Sprintf(", %d %s", n, what)
+		}
 	}
-	if c.Expired > 0 {
-		text += fmt.Sprintf(", %d left out because their lease has ended", c.Expired)
-	}
-	if c.OfIndexes > 0 {
-		text += fmt.Sprintf(", %d left out because they belong to indexes that exist", c.OfIndexes)
-	}
+	add(c.Deleted, "deleted")
+	add(c.Existed, "left alone because they exist")
+	add(c.Expired, "left out because their lease has ended")
+	add(c.OfIndexes, "left out because they belong to indexes that exist")
 	return text
 }
 
@@ -56,6 +57,8 @@ type Loader struct {
 	Force    bool         // write the records of indexed tables that cannot be marked
 	Notes    io.Writer    // receives notices for the user
 	Progress func(Counts) // called after each page of records; may be nil
+	// DryRun, if it is set, receives each "put" and "delete" in place of the cluster, which is only read.
+	DryRun func(event, key string)
 
 	counts Counts
 	store  *marking.Store // DB, for the writes
@@ -147,7 +150,9 @@ func (l *Loader) Counts() Counts { return l.counts }
 // has bypassed.
 func (l *Loader) Warn() {
 	l.drift.warn(l.Notes)
-	l.store.Warn(l.Notes)
+	if l.store != nil { // a Copier may refuse to begin
+		l.store.Warn(l.Notes)
+	}
 }
 
 // findTables looks up the indexed tables of a page, and returns the records that are to be written.
@@ -218,6 +223,15 @@ func (l *Loader) sendAll(ctx context.Context, records []Record, leases map[kv.Le
 
 // send returns how many records it has passed to the bulk writer.
 func (l *Loader) send(ctx context.Context, records []Record, leases map[kv.LeaseID]*pageLease) (passed int, err error) {
+	if l.DryRun != nil {
+		written := l.toWrite(ctx, records)
+		l.counts.Existed += int64(len(records) - len(written))
+		for _, r := range written {
+			l.counts.Written++
+			l.DryRun("put", r.Key)
+		}
+		return len(records), nil
+	}
 	w := kv.NewBulkWriter(ctx, l.store)
 	defer func() {
 		l.counts.Written += w.Counts().Written

@@ -40,18 +40,23 @@ func (l *Loader) drifting(ctx context.Context, records []Record, leases map[kv.L
 	var found []Record
 	for _, r := range records {
 		p := leases[r.lease]
-		if p == nil || p.ended || r.ttl == 0 {
+		if p == nil || p.ended || r.ttl == 0 || l.DryRun != nil {
 			continue
 		}
 		if p.until == 0 || (p.left-r.ttl).Abs() > max(r.ttl/10, minDrift) {
 			found = append(found, r)
 		}
 	}
+	return l.toWrite(ctx, found)
+}
+
+// toWrite removes the records that IfAbsent leaves alone.
+func (l *Loader) toWrite(ctx context.Context, records []Record) []Record {
 	if !l.IfAbsent {
-		return found
+		return records
 	}
 	var exists sync.Map // the bulk writer does not report which keys it leaves alone
-	concurrently(found, func(r Record) error {
+	concurrently(records, func(r Record) error {
 		_, err := l.DB.Get(ctx, r.Key)
 		if errors.Is(err, kv.ErrNotFound) {
 			return nil
@@ -61,7 +66,7 @@ func (l *Loader) drifting(ctx context.Context, records []Record, leases map[kv.L
 		}
 		return err // the keys that have not been read count as absent
 	})
-	return slices.DeleteFunc(found, func(r Record) bool {
+	return slices.DeleteFunc(records, func(r Record) bool {
 		_, leftAlone := exists.Load(r.Key)
 		return leftAlone
 	})

@@ -23,7 +23,7 @@ type renewal struct {
 // A record with less time does not renew its lease. Otherwise each repetition of an import would
 // extend the key's life, and would shorten what a keep-alive gives.
 func (l *Loader) renew(ctx context.Context, records []Record, leases map[kv.LeaseID]*pageLease) ([]Record, error) {
-	if l.IfAbsent {
+	if l.IfAbsent || l.DryRun != nil {
 		return records, nil
 	}
 	// The lease of an indexed record also holds its rows or its marks.
