@@ -3,7 +3,6 @@ package kv
 import (
 	"context"
 	"fmt"
-	"strconv"
 )
 
 // Adder adds to counters. *replkv.DB, *client.Client and the result of Sub implement it. For any
@@ -31,10 +30,7 @@ func Add(ctx context.Context, s KV, key string, delta int64, opts ...SetOption) 
 	if a, ok := s.(Adder); ok {
 		return a.Add(ctx, key, delta, opts...)
 	}
-	var o SetOptions
-	for _, opt := range opts {
-		opt.ApplySet(&o)
-	}
+	o := setOptions(opts)
 	if err := o.ValidateAdd(); err != nil {
 		return 0, &Error{Op: "Add", Outcome: OutcomeNotDone, Err: err}
 	}
@@ -54,39 +50,6 @@ func Add(ctx context.Context, s KV, key string, delta int64, opts ...SetOption) 
 // is the new number. The step counts as a put of the key. If it fails with ErrNotInteger or
 // ErrOverflow, the whole transaction has no effect.
 func AddOp(key string, delta int64) Op { return Op{Kind: OpAdd, Range: Key(key), Delta: delta} }
-
-// Add adds delta to the number stored under key, and returns the sum. Use it to take the next ID in
-// the transaction that needs it. It has the rules of Adder.Add, but it reads the key. So unlike
-// with Adder.Add, concurrent Updates conflict, and run again.
-func (t *Tx) Add(key string, delta int64, opts ...SetOption) (int64, error) {
-	var o SetOptions
-	for _, opt := range opts {
-		opt.ApplySet(&o)
-	}
-	if err := o.ValidateAdd(); err != nil {
-		return 0, txError(err)
-	}
-	item, err := optional(t.Get(key))
-	if err != nil {
-		return 0, err
-	}
-	sum := delta
-	if item.Key != "" {
-		n, err := strconv.ParseInt(string(item.Value), 10, 64)
-		if err != nil || strconv.FormatInt(n, 10) != string(item.Value) {
-			return 0, txError(ErrNotInteger)
-		}
-		sum += n
-		if (sum < n) != (delta < 0) {
-			return 0, txError(ErrOverflow)
-		}
-		opts = []SetOption{KeepLease()}
-	}
-	if err := t.Set(key, strconv.AppendInt(nil, sum, 10), opts...); err != nil {
-		return 0, err
-	}
-	return sum, nil
-}
 
 // ValidateAdd returns an ErrInvalidArgument if the options are invalid for an Add. It is exported
 // for implementations of Adder.

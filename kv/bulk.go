@@ -104,9 +104,7 @@ func (w *BulkWriter) Flush() error { return w.p.flush() }
 func (w *BulkWriter) Counts() BulkCounts { return w.p.progress() }
 
 func bulkOptions(key string, opts []SetOption) (o SetOptions, err error) {
-	for _, opt := range opts {
-		opt.ApplySet(&o)
-	}
+	o = setOptions(opts)
 	switch {
 	case key == "":
 		return o, errEmptyKey

@@ -43,6 +43,8 @@
 //		return tx.Set(fmt.Sprint("orders/", id), []byte("a book"))
 //	})
 //
+// [Tx.Increment] adds to a counter without reading it, and so without conflicts.
+//
 // View passes a [ReadTx], which reads one revision. A [Txn] sends conditions and operations that
 // you know in advance, in one round trip.
 //

@@ -130,6 +130,11 @@ func OutcomeOf(err error) Outcome {
 	return OutcomeUnknown
 }
 
+// refusedWith reports whether a write has had no effect, and cause is the reason.
+func refusedWith(err, cause error) bool {
+	return errors.Is(err, cause) && OutcomeOf(err) == OutcomeNotDone
+}
+
 // CompactedError means that the requested revision has been compacted. It matches ErrCompacted.
 type CompactedError struct {
 	Revision  Revision // the requested revision

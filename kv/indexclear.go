@@ -35,7 +35,7 @@ func (t IndexedTable[T]) clear(ctx context.Context, began Revision) error {
 	copiesLeft := t.removeCopies(ctx, began) != nil // if the disk is full, deleting the records must still be tried
 	err := inBatches(ctx, t.Store, records, began, func(keys []string) error {
 		err := t.deleteRecords(ctx, keys, recordWrite[T]{delete: true})
-		if len(keys) == 1 && errors.Is(err, ErrTooLarge) && OutcomeOf(err) == OutcomeNotDone { // the record has too many rows
+		if len(keys) == 1 && refusedWith(err, ErrTooLarge) { // the record has too many rows
 			err = t.deleteRecords(ctx, keys, recordWrite[T]{delete: true, leaveRows: true})
 		}
 		return err

@@ -62,7 +62,7 @@ func (t IndexedTable[T]) evenIfCopied(ctx context.Context, w *recordWrite[T], co
 	for {
 		w.staleCopy = nil
 		err := commit()
-		if w.staleCopy == nil || !errors.Is(err, ErrTooLarge) || OutcomeOf(err) != OutcomeNotDone {
+		if w.staleCopy == nil || !refusedWith(err, ErrTooLarge) {
 			return err
 		}
 		if err := t.replaceCopies(ctx, w.staleCopy.index, []Item{w.staleCopy.item}); err != nil {

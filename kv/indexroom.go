@@ -23,7 +23,7 @@ const (
 // evenIfFull runs a deletion, and once more if the store is full.
 func (t IndexedTable[T]) evenIfFull(ctx context.Context, remove func(deletionRoom) error) error {
 	err := remove(hasRoom)
-	if !errors.Is(err, ErrQuota) || OutcomeOf(err) != OutcomeNotDone {
+	if !refusedWith(err, ErrQuota) {
 		return err
 	}
 	if err := t.removeCopies(ctx, fromNow); err != nil && !errors.Is(err, ErrQuota) { // the quota allows this, but a full disk does not

@@ -28,10 +28,7 @@ const leastListPage, mostListPage, listWaste = 2, 1000, 8
 // The entries are in key order, and all are read at one revision. The cost follows their number,
 // and not the size of the groups. The options are those of Scan, and Limit counts entries.
 func List(ctx context.Context, s KV, prefix, delimiter string, opts ...ScanOption) iter.Seq2[ListEntry, error] {
-	var o ScanOptions
-	for _, opt := range opts {
-		opt.ApplyScan(&o)
-	}
+	o := scanOptions(opts)
 	return func(yield func(ListEntry, error) bool) {
 		if o.Limit < 0 {
 			yield(ListEntry{}, notDone("List", fmt.Errorf("%w: limit %d is negative", ErrInvalidArgument, o.Limit)))

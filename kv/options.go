@@ -54,6 +54,13 @@ type ScanOptions struct {
 	ReadAt   *Revision // if not nil, is set to the revision that the Scan reads
 }
 
+func scanOptions(opts []ScanOption) (o ScanOptions) {
+	for _, opt := range opts {
+		opt.ApplyScan(&o)
+	}
+	return o
+}
+
 // SetOptions holds the combined options of a Set.
 type SetOptions struct {
 	Conditional bool
@@ -62,6 +69,13 @@ type SetOptions struct {
 	KeepLease   bool          // an existing key keeps its lease
 	TTL         time.Duration // see the option TTL; 0 means none
 	Prev        *Item         // if not nil, is set to the item that the Set replaces
+}
+
+func setOptions(opts []SetOption) (o SetOptions) {
+	for _, opt := range opts {
+		opt.ApplySet(&o)
+	}
+	return o
 }
 
 // Validate returns an ErrInvalidArgument if the options are invalid.

@@ -68,10 +68,7 @@ func (s *sub) Get(ctx context.Context, key string, opts ...GetOption) (Item, err
 }
 
 func (s *sub) Set(ctx context.Context, key string, value []byte, opts ...SetOption) (Revision, error) {
-	var o SetOptions
-	for _, opt := range opts {
-		opt.ApplySet(&o)
-	}
+	o := setOptions(opts)
 	rev, err := s.s.Set(ctx, s.key(key), value, opts...)
 	if o.Prev != nil {
 		s.strip(o.Prev)

@@ -11,6 +11,10 @@ type txWrite struct {
 	lease  LeaseID
 	ttl    time.Duration
 	delete bool
+	// An increment has a delta in place of a value. Its lease and ttl apply only if it creates the key.
+	// Pass a write to ReadTx.resolve before you read it.
+	increment bool
+	delta     int64
 }
 
 func (w *txWrite) item(key string) Item {

@@ -53,6 +53,12 @@ func Each(t *testing.T, run func(t *testing.T, test func(*testing.T, kv.KV))) {
 		"AddInTxn":        addInTxn,
 		"AddConcurrently": addConcurrently,
 
+		"Increment":             increments,
+		"IncrementThenRead":     incrementThenRead,
+		"IncrementInLoop":       incrementInLoop,
+		"IncrementRefused":      incrementRefused,
+		"IncrementConcurrently": incrementConcurrently,
+
 		"Watch":          watches,
 		"WatchResume":    watchResume,
 		"WatchFilters":   watchFilters,
