@@ -68,7 +68,7 @@ func (t IndexedTable[T]) commitRecords(ctx context.Context, batch []*queued[bulk
 	for i, q := range batch {
 		writes[i], likely = q.write.recordWrite, append(likely, q.write.reads...)
 	}
-	release, err := t.ttlLeases(ctx, writes)
+	release, err := t.ttlLeases(ctx, writes...)
 	defer release()
 	if err != nil {
 		return err

@@ -211,7 +211,7 @@ func TestIndexedBadInput(t *testing.T) {
 		}
 		invalid(table.Set(ctx, "", user{}))
 		invalid(0, table.DropIndex(ctx, ""))
-		for _, opt := range []kv.SetOption{kv.TTL(time.Hour), kv.IfAbsent()} {
+		for _, opt := range []kv.SetOption{kv.TTL(time.Millisecond), kv.IfAbsent()} {
 			invalid(s.Update(ctx, func(tx *kv.Tx) error { return table.In(tx).Set("ann", user{}, opt) }))
 		}
 		refused[kv.Revision](t, kv.ErrTooLarge)(table.Set(ctx, "ann", user{Email: strings.Repeat("a", 5000)}))

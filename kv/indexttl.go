@@ -9,12 +9,17 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/capability"
 	"github.com/replkv/replkv/internal/base/retry"
 )
 
 // This file gives a record with a TTL and its index rows one lease. A transaction cannot attach other
-// keys to a lease that it creates. So a temporary key with that TTL comes first, and is deleted after
-// the write. Unlike a lease from Grant, such a lease ends with its last key, and any KV can create it.
+// keys to a lease that it creates. So a temporary key with that TTL, the holder, comes first. The
+// record's commit deletes the holder, or a later write does. Unlike a lease from Grant, such a lease ends
+// with its last key, and any KV can create it.
+//
+// Nothing here revokes a lease. So deleting a holder is safe even if the commit's outcome is unknown: a
+// record that has been committed keeps the lease, and a commit that arrives later fails as a whole.
 
 const (
 	// cleanupWait is how long a call waits for the deletion of its temporary keys.
@@ -27,8 +32,27 @@ const (
 	fenceTTL = 30 * time.Second
 )
 
-// ttlLeases gives each write with a TTL a lease. Call release after the writes, even if err is not nil.
-func (t IndexedTable[T]) ttlLeases(ctx context.Context, writes []*recordWrite[T]) (release func(), err error) {
+// borrowLease gives w a lease for its TTL within the caller's Update, whose commit deletes the holder.
+func (t IndexedTable[T]) borrowLease(tx *Tx, w *recordWrite[T]) error {
+	update, ok := tx.from.(capability.HolderLender[KV, Item])
+	if !ok {
+		return invalid("this store's Update cannot create the lease for the TTL of an indexed record; use Grant and WithLease")
+	}
+	holder, err := update.LendHolder(fmt.Sprint(w.TTL, tx.prefix, t.indexPrefix()), func(s KV) (Item, func(), error) {
+		t.Store = Sub(s, tx.prefix) // the table's own Store may be nil, or lack the prefix of a Tx.Sub
+		release, err := t.ttlLeases(tx.ctx, w)
+		return Item{Key: w.holder, Lease: w.Lease}, release, err
+	})
+	if err != nil {
+		return err
+	}
+	w.Lease = holder.Lease
+	return tx.Delete(holder.Key)
+}
+
+// ttlLeases gives each write with a TTL a lease and a holder. Call release unless the writes have deleted
+// the holders, even if err is not nil.
+func (t IndexedTable[T]) ttlLeases(ctx context.Context, writes ...*recordWrite[T]) (release func(), err error) {
 	writes = slices.DeleteFunc(slices.Clone(writes), func(w *recordWrite[T]) bool { return w.TTL == 0 })
 	if len(writes) == 0 {
 		return func() {}, nil
@@ -37,8 +61,9 @@ func (t IndexedTable[T]) ttlLeases(ctx context.Context, writes []*recordWrite[T]
 	var keys []string
 	var create, remove Txn
 	for i, w := range writes {
-		keys = append(keys, prefix+strconv.Itoa(i))
-		op := SetOp(keys[i], nil)
+		w.holder = prefix + strconv.Itoa(i)
+		keys = append(keys, w.holder)
+		op := SetOp(w.holder, nil)
 		op.TTL = w.TTL
 		create.Then = append(create.Then, op)
 		remove.Then = append(remove.Then, DeleteOp(op.Range))
@@ -56,8 +81,8 @@ func (t IndexedTable[T]) ttlLeases(ctx context.Context, writes []*recordWrite[T]
 	if err != nil {
 		return release, withOutcome(err, OutcomeNotDone)
 	}
-	for i, w := range writes {
-		if w.Lease = items[keys[i]].Lease; w.Lease == 0 {
+	for _, w := range writes {
+		if w.Lease = items[w.holder].Lease; w.Lease == 0 {
 			return release, notDone("", fmt.Errorf("%w: the TTL of %q passed before the record was written", ErrLeaseNotFound, w.key))
 		}
 	}

@@ -410,11 +410,14 @@ var setPaths = []setPath{
 	{"Set of a Table in Update", "Conditional IfRevision", inUpdate(func(t stringTable, tx *kv.Tx, key string, o kv.SetOption) error {
 		return plainTable(t).In(tx).Set(key, "1", o)
 	})},
-	{"Set of an IndexedTable in Update", "Conditional IfRevision TTL", inUpdate(func(t stringTable, tx *kv.Tx, key string, o kv.SetOption) error {
+	{"Set of an IndexedTable in Update", "Conditional IfRevision", inUpdate(func(t stringTable, tx *kv.Tx, key string, o kv.SetOption) error {
 		return t.In(tx).Set(key, "1", o)
 	})},
 	{"Add in Update", "Conditional IfRevision Prev", inUpdate(func(t stringTable, tx *kv.Tx, key string, o kv.SetOption) error {
 		return errorOf(tx.Add(t.Prefix+key, 1, o))
+	})},
+	{"Increment in Update", "Conditional IfRevision Prev", inUpdate(func(t stringTable, tx *kv.Tx, key string, o kv.SetOption) error {
+		return tx.Increment(t.Prefix+key, 1, o)
 	})},
 }
 

@@ -7,7 +7,10 @@ import "context"
 
 // Package kv looks for these in a kv.Snapshot. Package verbs describes them.
 type (
-	EndExplainer                interface{ ExplainEnd(error) error }
+	EndExplainer                 interface{ ExplainEnd(error) error }
+	HolderLender[KV, Holder any] interface {
+		LendHolder(kind string, create func(KV) (Holder, func(), error)) (Holder, error)
+	}
 	SetupAdder[Compare, Op any] interface{ AddSetup(Compare, Op) }
 	StoreMatcher[KV any]        interface{ Serves(KV) (yes, known bool) }
 )

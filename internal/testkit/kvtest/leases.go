@@ -28,6 +28,8 @@ func RunLessor(t *testing.T, open func(t *testing.T) Leased) {
 		"TTL":         ttls,
 		"Rotate":      rotates,
 		"Add":         addLeases,
+		"Increment":   incrementLeases,
+		"IndexedTTL":  indexedTTLInUpdate,
 		"Revoke":      revokes,
 		"Expires":     expires,
 		"KeepAlive":   keepsAlive,
