@@ -121,12 +121,13 @@ type (
 	ReadTx = kv.ReadTx
 	// Tx is passed to the function that Update runs. It can read and write.
 	// See [kv.Tx], and its methods [kv.Tx.Add], [kv.Tx.Changes], [kv.Tx.Count], [kv.Tx.Delete], [kv.Tx.DeleteRange], [kv.Tx.End],
-	// [kv.Tx.For], [kv.Tx.Get], [kv.Tx.GetMany], [kv.Tx.Require], [kv.Tx.Revision], [kv.Tx.Scan], [kv.Tx.Set], [kv.Tx.Sub] and [kv.Tx.Txn].
+	// [kv.Tx.For], [kv.Tx.Get], [kv.Tx.GetMany], [kv.Tx.Increment], [kv.Tx.Require], [kv.Tx.Revision], [kv.Tx.Scan], [kv.Tx.Set],
+	// [kv.Tx.Sub] and [kv.Tx.Txn].
 	Tx = kv.Tx
 	// Table stores values of a single Go type under keys with a common prefix.
 	// See [kv.Table], and its methods [kv.Table.At], [kv.Table.Count], [kv.Table.Decode], [kv.Table.Delete], [kv.Table.Get],
-	// [kv.Table.In], [kv.Table.Migrate], [kv.Table.Mirror], [kv.Table.OpenMirror], [kv.Table.Page], [kv.Table.Scan], [kv.Table.Set], [kv.Table.SetOp],
-	// [kv.Table.Watch] and [kv.Table.WatchSnapshot].
+	// [kv.Table.In], [kv.Table.Migrate], [kv.Table.MigrateByKey], [kv.Table.Mirror], [kv.Table.OpenMirror], [kv.Table.Page], [kv.Table.Scan],
+	// [kv.Table.Set], [kv.Table.SetOp], [kv.Table.Watch] and [kv.Table.WatchSnapshot].
 	Table[T any] = kv.Table[T]
 	// ListEntry is a key, or a group of keys, that List has found.
 	// See [kv.ListEntry].
@@ -152,8 +153,8 @@ type (
 	// IndexedTable is a Table whose records can also be found by their contents.
 	// See [kv.IndexedTable], and its methods [kv.IndexedTable.At], [kv.IndexedTable.Build], [kv.IndexedTable.BulkWriter],
 	// [kv.IndexedTable.Clear], [kv.IndexedTable.Count], [kv.IndexedTable.Delete], [kv.IndexedTable.DropIndex], [kv.IndexedTable.Find],
-	// [kv.IndexedTable.Get], [kv.IndexedTable.In], [kv.IndexedTable.Lookup], [kv.IndexedTable.Migrate], [kv.IndexedTable.Page], [kv.IndexedTable.Rebuild],
-	// [kv.IndexedTable.Scan], [kv.IndexedTable.Set], [kv.IndexedTable.Verify] and [kv.IndexedTable.Watch].
+	// [kv.IndexedTable.Get], [kv.IndexedTable.In], [kv.IndexedTable.Lookup], [kv.IndexedTable.Migrate], [kv.IndexedTable.MigrateByKey],
+	// [kv.IndexedTable.Page], [kv.IndexedTable.Rebuild], [kv.IndexedTable.Scan], [kv.IndexedTable.Set], [kv.IndexedTable.Verify] and [kv.IndexedTable.Watch].
 	IndexedTable[T any] = kv.IndexedTable[T]
 	// Index declares an index of an IndexedTable.
 	// See [kv.Index].

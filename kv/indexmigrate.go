@@ -8,7 +8,15 @@ import (
 // Migrate is like [Table.Migrate], and changes each record together with its index rows. It stops
 // with a *UniqueError at a record whose new form has a unique value of another record. The key
 // progress must also lie outside IndexPrefix.
+//
+// It skips an unchanged record only if a write would not change the indexes either. So it still
+// writes a record that lacks a row, and it may write all records while an index lags or is not declared.
 func (t IndexedTable[T]) Migrate(ctx context.Context, progress string, change func(T) T) error {
+	return t.MigrateByKey(ctx, progress, ignoringKey(change))
+}
+
+// MigrateByKey is like Migrate, with a function as in [Table.MigrateByKey].
+func (t IndexedTable[T]) MigrateByKey(ctx context.Context, progress string, change func(key string, value T) (T, error)) error {
 	if err := t.validate(); err != nil {
 		return err
 	}
@@ -26,7 +34,7 @@ func (t IndexedTable[T]) Migrate(ctx context.Context, progress string, change fu
 	return m.run(ctx)
 }
 
-func (t IndexedTable[T]) replace(tx *Tx, writes []*recordWrite[T]) error {
+func (t IndexedTable[T]) replace(tx *Tx, writes ...*recordWrite[T]) error {
 	indexes, err := t.maintained(tx)
 	for i := 0; i < len(writes) && err == nil; i++ {
 		_, _, err = t.apply(tx, indexes, writes[i])

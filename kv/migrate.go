@@ -2,14 +2,17 @@ package kv
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 )
 
 // Migrate calls change for each record, and stores the result with the record's remaining TTL. The
-// table stays in use meanwhile.
+// table stays in use meanwhile. It does not write a record whose new bytes equal the stored ones.
+// Encrypted values never do.
 //
 // It works in batches, each of which commits together with the key progress of t.Store. So no
 // record is changed twice, even if several replicas call Migrate at once. If it fails or the
@@ -33,6 +36,19 @@ import (
 // If a table has no Prefix because it takes a whole Sub, migrate a table on the parent store, with
 // the prefix of the Sub as its Prefix.
 func (t Table[T]) Migrate(ctx context.Context, progress string, change func(T) T) error {
+	return t.MigrateByKey(ctx, progress, ignoringKey(change))
+}
+
+func ignoringKey[T any](change func(T) T) func(string, T) (T, error) {
+	if change == nil {
+		return nil
+	}
+	return func(_ string, value T) (T, error) { return change(value), nil }
+}
+
+// MigrateByKey is like Migrate, but change also gets the record's key, and can fail. Its error stops the
+// call, which wraps it and names the key. The next call goes on at the batch of that record.
+func (t Table[T]) MigrateByKey(ctx context.Context, progress string, change func(key string, value T) (T, error)) error {
 	target := migrationTarget[T]{newWrite: t.newWrite, replace: t.replace}
 	m := migration[T]{records: t, target: target, progress: progress, change: change}
 	return m.run(ctx)
@@ -44,7 +60,7 @@ type migrationTarget[T any] struct {
 	flags    flagKeys
 	newWrite func(key string, value T) (*recordWrite[T], error)
 	// replace stores records that exist.
-	replace func(tx *Tx, writes []*recordWrite[T]) error
+	replace func(tx *Tx, writes ...*recordWrite[T]) error
 	// otherConditions returns what must hold at the commit of tx, which replaces old, besides that
 	// old is unchanged. It may be nil.
 	otherConditions func(tx *Tx, old Item) ([]Compare, error)
@@ -55,7 +71,7 @@ func (t Table[T]) newWrite(key string, value T) (*recordWrite[T], error) {
 	return &recordWrite[T]{key: key, raw: raw}, err
 }
 
-func (t Table[T]) replace(tx *Tx, writes []*recordWrite[T]) error {
+func (t Table[T]) replace(tx *Tx, writes ...*recordWrite[T]) error {
 	for _, w := range writes {
 		if err := tx.Set(t.Prefix+w.key, w.raw, WithLease(w.Lease)); err != nil {
 			return err
@@ -75,14 +91,15 @@ type migration[T any] struct {
 	records  Table[T]
 	target   migrationTarget[T]
 	progress string
-	change   func(T) T
+	change   func(key string, value T) (T, error)
 
 	reached  string                            // the value of the progress key
 	unmoved  Compare                           // holds while the key has that value; each commit depends on it
 	seen     Revision                          // at which the key had that value; no read may be older
 	prepared map[recordVersion]*recordWrite[T] // the results of change since the last commit
 
-	committed bool // this call has stored a batch
+	committed bool  // this call has stored a batch
+	failure   error // of change. It ends the call, even if it looks like a conflict or follows a wrong guess
 }
 
 type recordVersion struct {
@@ -129,11 +146,12 @@ func (m *migration[T]) run(ctx context.Context) error {
 		if err == nil {
 			err = m.step(ctx, batch.Items, batch.At)
 		}
+		err = cmp.Or(m.failure, err)
 		switch {
 		case err == nil:
 			n = min(2*n, migrateKeys)
 		case errors.Is(err, errMoved):
-		case len(batch.Items) > 1 && blamesWrites(err):
+		case len(batch.Items) > 1 && blamesWrites(err) && m.failure == nil:
 			n = len(batch.Items) / 2
 		case !m.committed && OutcomeOf(err) == OutcomeNotDone:
 			return err
@@ -261,9 +279,10 @@ func (m *migration[T]) alone(ctx context.Context, key, reached string) error {
 	return m.advance(ctx, reached, max(rev, read), err)
 }
 
-// rewrite changes those of the records that still exist.
+// rewrite changes those of the records that still exist. tx does not depend on a record that stays as it
+// is, because later writes have the new form, too.
 func (m *migration[T]) rewrite(tx *Tx, keys ...string) error {
-	writes := make([]*recordWrite[T], 0, len(keys))
+	var writes []*recordWrite[T]
 	for _, key := range keys {
 		item, err := optional(tx.Get(key))
 		if err != nil {
@@ -276,15 +295,32 @@ func (m *migration[T]) rewrite(tx *Tx, keys ...string) error {
 		if err != nil {
 			return err
 		}
+		if bytes.Equal(w.raw, item.Value) && m.changesNothing(tx, w) {
+			delete(tx.keys, tx.prefix+key)
+			continue
+		}
 		writes = append(writes, w)
 	}
-	return m.target.replace(tx, writes)
+	return m.target.replace(tx, writes...)
+}
+
+// changesNothing reports whether the snapshot already has all that w would write. That includes index rows,
+// which a record may lack. It works outside tx, where each read would take space in the log.
+func (m *migration[T]) changesNothing(tx *Tx, w *recordWrite[T]) bool {
+	trial := NewTx(tx.ctx, tx.from, TxLimits{}).Sub(tx.prefix)
+	if m.target.replace(trial, w) != nil {
+		return false // the real write reports the error
+	}
+	stored, err := NewReadTx(tx.ctx, tx.from).GetMany(slices.Collect(maps.Keys(trial.writes.byKey))...)
+	return err == nil && maps.EqualFunc(trial.writes.byKey, stored, func(w txWrite, item Item) bool {
+		return !w.delete && w.lease == item.Lease && bytes.Equal(w.value, item.Value)
+	})
 }
 
 func (m *migration[T]) prepare(item Item) (*recordWrite[T], error) {
 	version := recordVersion{item.Key, item.ModRevision}
-	if w := m.prepared[version]; w != nil {
-		return w, nil
+	if w := m.prepared[version]; w != nil || m.failure != nil {
+		return w, m.failure
 	}
 	item.Key = item.Key[len(m.records.Prefix):]
 	item.Value = bytes.Clone(item.Value) // a Codec may pass these bytes on to change
@@ -292,7 +328,12 @@ func (m *migration[T]) prepare(item Item) (*recordWrite[T], error) {
 	if err != nil {
 		return nil, err
 	}
-	w, err := m.target.newWrite(item.Key, m.change(e.Value))
+	value, err := m.change(item.Key, e.Value)
+	if err != nil {
+		m.failure = notDone("", fmt.Errorf("change record %.100q: %w", item.Key, err))
+		return nil, m.failure
+	}
+	w, err := m.target.newWrite(item.Key, value)
 	if err != nil {
 		return nil, err
 	}
