@@ -87,6 +87,10 @@ var importRules = []importRule{
 		in:  []string{"encrypt"}, only: []string{"std", "./kv", "./internal/base/input", "./internal/base/jsonvalue", "./internal/base/sealed"},
 	},
 	{
+		why: "a codec needs nothing of the store",
+		in:  []string{"protocodec"}, only: []string{"std", "google.golang.org/protobuf"},
+	},
+	{
 		why: "a bucket or a cipher must not need the engine",
 		in:  []string{"archive"}, only: []string{"std", "./kv", "./archive"},
 	},

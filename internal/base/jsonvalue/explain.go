@@ -23,7 +23,7 @@ func explainUndecodable(v reflect.Value, cause error) error {
 	w.run(v)
 	advice := "change that type"
 	if t.Kind() == reflect.Interface {
-		advice = "use a concrete type, a string or json.RawMessage"
+		advice = "use a concrete type, a string or json.RawMessage (or, for a protobuf oneof, package github.com/replkv/replkv/protocodec)"
 	}
 	return fmt.Errorf("%s could not be decoded into its type %v; %s, or set a Codec: %w", name, t, advice, cause)
 }
