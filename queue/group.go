@@ -1,9 +1,11 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -28,12 +30,11 @@ import (
 // must not be empty, and Group cannot be combined with Delay or Unique.
 //
 // A job keeps the later ones waiting until it has finished, is canceled or is a dead letter, and so
-// also during its backoff. They count as delayed meanwhile; see [Queue.GroupBacklogAge]. The next job
-// can begin as soon as [Job.Finish] has committed or [Queue.Abort] is called, even if the function
-// has not returned. Jobs can also overlap where one job can run twice, as with a stalled worker.
+// also during its backoff. They count as delayed meanwhile; see [Queue.GroupBacklogAge]. After
+// [Job.Finish] or [Queue.Abort], the next job may begin before the function has returned. Jobs can also overlap where one job can run twice, as with a stalled worker.
 //
 // Adding a job reads no key, so Updates that add to one group do not conflict. The caller must be
-// allowed to read and write the queue's "turns/".
+// allowed to read and write the queue's "turns/". The store's MaxTxnOps must be at least 12.
 func Group(key string) Option {
 	return func(o *options) {
 		o.grouped = true
@@ -52,6 +53,8 @@ const (
 func line(id string) string { return lineKeys + id[:groupPrefixLength] + "/" }
 
 func lineKey(id, place string) string { return line(id) + place + "/" + never + "/" + id }
+
+func turnsOf(id string) kv.Range { return kv.Prefix(turnKeys + id[:groupPrefixLength]) }
 
 func inLine(key string) bool { return strings.HasPrefix(key, lineKeys) }
 
@@ -75,26 +78,29 @@ func join(own *kv.Tx, id string) error {
 	return addStep(own, func(name string, n int) kv.Txn {
 		place := fmt.Sprintf("%s/%s/%05x", sortable(own.Revision()), name, n)
 		return kv.Txn{
-			If:   []kv.Compare{noKeys(kv.Prefix(turnKeys + id[:groupPrefixLength]))},
+			If:   []kv.Compare{noKeys(turnsOf(id))},
 			Then: []kv.Op{kv.SetOp(turnKeys+id, nil), kv.SetOp(waitingKey(id, 0), nil)},
 			Else: []kv.Op{history{Since: time.Now().UnixMilli()}.setOp(lineKey(id, place))},
 		}
 	})
 }
 
+// committed returns the place of a job in its line.
+func (p position) committed() kv.Revision { return cmp.Or(p.Committed, p.rev) }
+
 // nextInLine returns the job in rest that was committed first, or the zero position. The search ends
 // at the first Update that began after a commit that it has seen. A stale answer will do, because
 // newer jobs come later.
 func (q Queue[T]) nextInLine(ctx context.Context, rest kv.Range, rev kv.Revision) (next position, _ error) {
 	for page := 4; ; page = min(4*page, maxRows) {
-		jobs, err := q.list(ctx, rest, kv.KeysOnly(), kv.Limit(page), kv.AtLeast(rev), kv.ReadAt(&rev))
+		jobs, err := q.list(ctx, rest, kv.Limit(page), kv.AtLeast(rev), kv.ReadAt(&rev))
 		var update string // the folder of the latest job's Update
 		for _, p := range jobs {
 			began, after, _ := strings.Cut(strings.TrimPrefix(p.key, line(p.id)), "/")
-			if next.rev != 0 && began >= sortable(next.rev) {
+			if next.rev != 0 && began >= sortable(next.committed()) {
 				return next, nil
 			}
-			if next.rev == 0 || p.rev < next.rev {
+			if next.rev == 0 || p.committed() < next.committed() {
 				next = p
 			}
 			name, _, _ := strings.Cut(after, "/")
@@ -111,18 +117,18 @@ func (q Queue[T]) nextInLine(ctx context.Context, rest kv.Range, rev kv.Revision
 // is empty. It fails if that is no longer right, and a full store admits it. It is empty unless the job
 // still has the turn that it had at rev. A later one belongs to a job that was retried.
 func (q Queue[T]) handOver(ctx context.Context, id string, rev kv.Revision) (kv.Txn, error) {
-	turn, err := q.keys().Get(ctx, turnKeys+id, kv.AtLeast(rev))
-	if errors.Is(err, kv.ErrNotFound) || turn.ModRevision > rev {
-		return kv.Txn{}, nil
-	} else if err != nil {
+	turns, err := q.list(ctx, turnsOf(id), kv.AtLeast(rev))
+	own := slices.IndexFunc(turns, func(turn position) bool { return turn.id == id && turn.rev <= rev })
+	if own < 0 {
 		return kv.Txn{}, err
+	}
+	txn := turns[own].leave()
+	if len(turns) > 1 { // a copy has brought an old turn back, and only the last one may be passed on
+		txn.If = append(txn.If, kv.Exists(turns[(own+1)%len(turns)].key))
+		return txn, nil
 	}
 	waiting := past(kv.Prefix(line(id)), line(id)+heldPlace)
 	next, err := q.nextInLine(ctx, waiting, rev)
-	txn := position{
-		key: turnKeys + id,
-		rev: turn.ModRevision,
-	}.leave()
 	if next.rev == 0 {
 		txn.If = append(txn.If, noKeys(waiting))
 		return txn, err

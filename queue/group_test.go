@@ -187,14 +187,17 @@ func TestLongLineIsNotRead(t *testing.T) {
 		q.Store = s
 		wantJob(t, q, first, queue.Ready, queue.Info[string]{Value: "a0", Due: time.Now()})
 		wantAge(t, q.GroupBacklogAge, 0)
+		if n := s.rows.Swap(0); n > 257 {
+			t.Errorf("Job and GroupBacklogAge have read %d rows, want the job and one page", n)
+		}
 		for range 10 {
 			for job, err := range (jobs{Store: s.Store, Prefix: q.Prefix}).Jobs(t.Context(), queue.Ready) {
 				must(t, errors.Join(err, q.Cancel(t.Context(), job.ID)))
 			}
 		}
 		wantCounts(t, q, queue.Counts{Ready: 1, Delayed: 589})
-		if n := s.rows.Load(); n > 300 {
-			t.Errorf("%d rows were read, want at most 300", n)
+		if n := s.rows.Load(); n > 250 {
+			t.Errorf("ten hand-overs have read %d rows, want at most 250", n)
 		}
 	})
 }
@@ -287,6 +290,35 @@ func TestPausedQueueCostsNoWrites(t *testing.T) {
 		wantCounts(t, q, queue.Counts{})
 		stop()
 		d.want(t, "a#1@181 b#1@181")
+		wantNoKeys(t, q)
+	})
+}
+
+// A copy without deletions can bring back a job together with its turn.
+func TestSecondTurnIsNotPassedOn(t *testing.T) {
+	onBoth(t, func(t *testing.T, q jobs) {
+		first := fillGroup(t, q, "a", 4)[0]
+		var restore kv.Txn
+		for item, err := range q.Store.Scan(t.Context(), kv.Prefix(q.Prefix)) {
+			must(t, err)
+			if strings.HasSuffix(item.Key, first) {
+				restore.Then = append(restore.Then, kv.SetOp(item.Key, item.Value))
+			}
+		}
+		must(t, q.Cancel(t.Context(), first))
+		_, err := q.Store.Txn(t.Context(), restore)
+		must(t, err)
+		d := newDiary()
+		stop := work(t, q, 4, func(ctx context.Context, j *job) error {
+			time.Sleep(time.Second)
+			if j.ID == first {
+				return nil
+			}
+			return d.note(ctx, j)
+		})
+		wantCounts(t, q, queue.Counts{})
+		stop()
+		d.want(t, "a1#1@1 a2#1@2 a3#1@3")
 		wantNoKeys(t, q)
 	})
 }

@@ -85,6 +85,8 @@ type history struct {
 	WrongKeys int `json:"wrongKeys,omitempty"`
 	// Since is when the job was claimed, became a dead letter or joined a line, in Unix milliseconds.
 	Since int64 `json:"since,omitempty"`
+	// Committed is the revision that a job in a line had before the command copied or imported it.
+	Committed kv.Revision `json:"committed,omitempty"`
 }
 
 func (h history) setOp(key string) kv.Op {

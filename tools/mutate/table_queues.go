@@ -5,7 +5,7 @@ var ofQueues = []mutant{
 	{
 		name: "the jobs of a group run in the order of their keys",
 		file: "queue/group.go",
-		old:  "if next.rev == 0 || p.rev < next.rev {",
+		old:  "if next.rev == 0 || p.committed() < next.committed() {",
 		new:  "if next.rev == 0 {",
 		by:   byGroupModel,
 	},

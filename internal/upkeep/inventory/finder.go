@@ -49,7 +49,7 @@ func (f *finder) run(ctx context.Context, prefixes ...string) error {
 }
 
 func (f *finder) noteQueue(key string) {
-	prefix, kind := splitQueueKey(key)
+	prefix, kind := SplitQueueKey(key)
 	if prefix == "" || kind == hintKeys || !strings.HasPrefix(key, f.prefix) {
 		return
 	}
@@ -75,8 +75,8 @@ func (f *finder) noteIndexes(ctx context.Context, item kv.Item) error {
 // similarJobs returns the beginning that a job's key shares with those of many other jobs, or "".
 // The walk must skip no more than that, because another queue may be below the same prefix.
 func (f *finder) similarJobs(key string) string {
-	prefix, kind := splitQueueKey(key)
-	if !f.reported[prefix] || kind == runningKeys || kind == workerKeys || kind == hintKeys || kind == pausedKeys {
+	prefix, kind := SplitQueueKey(key)
+	if !f.reported[prefix] || kind == runningKeys || kind == workerKeys || kind == hintKeys || kind == PausedKeys {
 		return ""
 	}
 	return key[:len(prefix)+len(kind)+1]

@@ -122,11 +122,11 @@ func (q *Queue) count(ctx context.Context, s kv.Store) error {
 	q.Ready, q.Delayed = n.Ready, n.Delayed
 	q.Running, q.Dead = n.Running, n.Dead
 	q.Counted = true
-	for pause, err := range kv.Sub(s, q.Prefix).Scan(ctx, kv.Prefix(pausedKeys)) {
+	for pause, err := range kv.Sub(s, q.Prefix).Scan(ctx, kv.Prefix(PausedKeys)) {
 		switch {
 		case err != nil:
 			return err
-		case pause.Key == pausedKeys:
+		case pause.Key == PausedKeys:
 			q.Paused = true
 		default:
 			q.PausedGroups = append(q.PausedGroups, string(pause.Value))

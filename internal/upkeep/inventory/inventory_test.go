@@ -111,17 +111,19 @@ func TestSplitQueueKey(t *testing.T) {
 		"dead/" + someID[1:]:                          "",
 		"dead/" + strings.ToLower(someID):             "",
 		"sessions/" + someWorker:                      "",
-		"turns/" + someID:                             turnKeys,
-		"paused/":                                     pausedKeys,
-		"paused/" + someID[:groupLength]:              pausedKeys,
+		"turns/G0" + someID[2:]:                       TurnKeys,
+		"turns/" + someID:                             "",
+		"paused/20270108120000":                       "",
+		"paused/":                                     PausedKeys,
+		"paused/G0" + someID[2:groupLength]:           PausedKeys,
 		"paused/video":                                "",
-		"waiting/delayed/~G0KQ3ZJ5Y6XW2N/-/-/" + someStamp + "/" + someID: delayedKeys,
+		"waiting/delayed/~G0" + someID[2:groupLength] + "/-/-/" + someStamp + "/G0" + someID[2:]: LineKeys,
 		someID: "",
 	} {
 		for _, queue := range []string{"", "q", "values/\xff/", "hosts/0123456789ab"} {
-			prefix, kind := splitQueueKey(queue + rest)
+			prefix, kind := SplitQueueKey(queue + rest)
 			if kind != want || (kind != "" && prefix != queue) {
-				t.Errorf("splitQueueKey(%q) = %q, %q; want %q, %q", queue+rest, prefix, kind, queue, want)
+				t.Errorf("SplitQueueKey(%q) = %q, %q; want %q, %q", queue+rest, prefix, kind, queue, want)
 			}
 			if got := OfQueue(queue + rest); got != (want != "") {
 				t.Errorf("OfQueue(%q) = %v, want %v", queue+rest, got, !got)

@@ -11,9 +11,11 @@ const (
 	valueKeys   = "values/"
 	workerKeys  = "workers/"
 	hintKeys    = "moved/" // a hint can outlive its job
-	lineKeys    = delayedKeys + "~G0"
-	turnKeys    = "turns/"
-	pausedKeys  = "paused/"
+	LineKeys    = delayedKeys + "~"
+	TurnKeys    = "turns/"
+	PausedKeys  = "paused/"
+
+	groupMark = "G0"
 
 	idLength     = 26
 	groupLength  = 14
@@ -27,26 +29,31 @@ func inStamp(c byte) bool  { return '0' <= c && c <= '9' || c == 'T' || c == '.'
 
 // OfQueue reports whether a key has the form of one that a queue writes for a job, a worker or a pause.
 func OfQueue(key string) bool {
-	_, kind := splitQueueKey(key)
+	_, kind := SplitQueueKey(key)
 	return kind != ""
 }
 
-// splitQueueKey returns the prefix of a key's queue, and the kind of key that follows the prefix,
-// such as deadKeys. The kind is "" if the key is not a queue's. A search calls splitQueueKey for
+// SplitQueueKey returns the prefix of a key's queue, and the kind of key that follows the prefix,
+// such as deadKeys. The kind is "" if the key is not a queue's. A search calls SplitQueueKey for
 // every key in the store, for which a regular expression is too slow.
-func splitQueueKey(key string) (prefix, kind string) {
+func SplitQueueKey(key string) (prefix, kind string) {
 	if folder, ok := cutName(key, workerLength, inWorker); ok {
 		return cutKind(folder, workerKeys)
 	}
 	folder, ok := cutName(key, idLength, inID)
 	if !ok {
-		if folder, ok := cutName(key, groupLength, inID); ok {
+		if folder, ok := cutName(key, groupLength, inID); ok && strings.HasPrefix(key[len(folder):], groupMark) {
 			key = folder
 		}
-		return cutKind(key, pausedKeys)
+		return cutKind(key, PausedKeys)
 	}
-	if i := strings.LastIndex(folder, lineKeys); i >= 0 {
-		return folder[:i], delayedKeys
+	if strings.HasPrefix(key[len(folder):], groupMark) {
+		if prefix, ok := strings.CutSuffix(folder, TurnKeys); ok {
+			return prefix, TurnKeys
+		}
+		if i := strings.LastIndex(folder, LineKeys+key[len(folder):][:groupLength]); i >= 0 {
+			return folder[:i], LineKeys
+		}
 	}
 	parent := strings.TrimSuffix(folder, "/")
 	// A queue's prefix and "dead" can together look like the name of a worker.
@@ -56,7 +63,7 @@ func splitQueueKey(key string) (prefix, kind string) {
 	if above, ok := cutName(parent, stampLength, inStamp); ok {
 		return cutKind(above, readyKeys, delayedKeys)
 	}
-	return cutKind(folder, deadKeys, valueKeys, hintKeys, turnKeys)
+	return cutKind(folder, deadKeys, valueKeys, hintKeys)
 }
 
 // cutName returns the folder of a key, if exactly n valid bytes follow the key's last slash.

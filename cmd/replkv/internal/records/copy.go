@@ -9,6 +9,7 @@ import (
 	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/base/keywalk"
 	"github.com/replkv/replkv/internal/cli"
+	"github.com/replkv/replkv/internal/upkeep/inventory"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )
@@ -45,7 +46,7 @@ func (c *Copier) Copy(ctx context.Context) error {
 		for _, prefix := range outermost {
 			items := c.Source.Scan(audit.AsExport(ctx), kv.Prefix(prefix), kv.AtRevision(c.Revision))
 			for item, err := range WithLeases(ctx, items, storedLeases{c.State}) {
-				r := Record{Key: item.Key, Value: item.Value, lease: item.Lease, origin: c.Origin, kind: item.Info.Kind, wholeTTL: item.Info.TTL}
+				r := Record{Key: item.Key, Value: item.Value, revision: item.ModRevision, lease: item.Lease, origin: c.Origin, kind: item.Info.Kind, wholeTTL: item.Info.TTL}
 				if item.Lease != 0 && c.State != nil {
 					r.ttl = roundedTTL(item.Info.Remaining)
 				}
@@ -92,7 +93,8 @@ func (c *Copier) prune(ctx context.Context, r kv.Range) error {
 			if err != nil {
 				return err
 			}
-			if kept.Key != item.Key {
+			// A pause may be what keeps the workers away from a queue that is half restored.
+			if _, kind := inventory.SplitQueueKey(item.Key); kept.Key != item.Key && kind != inventory.PausedKeys {
 				surplus = append(surplus, item.Key)
 			}
 		}

@@ -114,7 +114,7 @@ func readPages(ctx context.Context, records iter.Seq2[Record, error], pages chan
 	send()
 }
 
-// Load writes the records in order, and stops at the first error. If ctx is done, Load may also
+// Load writes the records in order, except as keepGroups says, and stops at the first error. If ctx is done, Load may also
 // stop early without an error, so the caller must check ctx.
 func (l *Loader) Load(ctx context.Context, records iter.Seq2[Record, error]) error {
 	l.store = marking.New(l.DB, l.Rights, l.Force)
@@ -123,7 +123,7 @@ func (l *Loader) Load(ctx context.Context, records iter.Seq2[Record, error]) err
 	reading, cancel := context.WithCancel(ctx)
 	defer cancel()
 	pages := make(chan page)
-	go readPages(reading, records, pages)
+	go readPages(reading, keepGroups(records), pages)
 	started := false
 	for p := range pages {
 		if err := l.write(ctx, p.records); err != nil {

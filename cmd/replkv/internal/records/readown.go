@@ -129,9 +129,8 @@ type imported struct {
 	Lease    json.Number     `json:"lease"` // a tool may have rounded it
 	TTL      json.RawMessage `json:"ttl"`
 	WholeTTL json.RawMessage `json:"wholeTtlMs"` // a tool may have added ".0" or quotes
-	// These are not used.
 	Revision json.RawMessage `json:"revision"`
-	Version  json.RawMessage `json:"version"`
+	Version  json.RawMessage `json:"version"` // not used
 }
 
 // parseTTL returns the seconds in a JSON number, or in a string with a number or a duration.
@@ -197,6 +196,7 @@ func (row *imported) record(text []byte) (r Record, err error) {
 		return r, errors.New("its lease is out of range")
 	}
 	r = Record{Key: row.Key, lease: kv.LeaseID(lease), origin: row.Cluster, ttl: time.Duration(ttl) * time.Second}
+	json.Unmarshal(bytes.Trim(row.Revision, `"`), &r.revision) // only keepGroups needs it, and does without
 	if err := row.describeLease(&r); err != nil {
 		return r, err
 	}

@@ -14,6 +14,7 @@ type Record struct {
 	Key   string
 	Value []byte
 
+	revision kv.Revision // in the source; 0 if that is not known
 	lease    kv.LeaseID
 	origin   string        // the cluster that has granted the lease; "" if that is not known
 	ttl      time.Duration // what is left of it; 0 if that is not known
