@@ -227,7 +227,7 @@ func TestDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	names := []string{queueAgeName, queueJobsName}
+	names := []string{queueAgeName, queueGroupAgeName, queueRunningAgeName, queueJobsName}
 	for _, f := range statusFamilies {
 		names = append(names, f.name)
 	}

@@ -60,8 +60,8 @@ func NewQueueCollector[T any](q queue.Queue[T], labels prometheus.Labels) promet
 	c.runningAge = q.RunningAge
 	q.Store = freshRevision{q.Store}
 	c.counts.count = func(ctx context.Context) (n queueCounts, err error) {
-		n.groupAge, n.groupErr = q.GroupBacklogAge(ctx)
 		n.Counts, err = q.Counts(ctx)
+		n.groupAge, n.groupErr = q.GroupBacklogAge(ctx) // last, so that it cannot use up the time of the counts
 		return n, err
 	}
 	return c

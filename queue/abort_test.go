@@ -134,3 +134,19 @@ func TestTimeout(t *testing.T) {
 		}
 	})
 }
+
+func TestAbortDoesNotDelayNextJob(t *testing.T) {
+	onBoth(t, func(t *testing.T, q jobs) {
+		ids := fillGroup(t, q, "a", 10)
+		do, begun := hang()
+		work(t, q, 1, do)
+		start := time.Now()
+		for _, id := range ids {
+			<-begun
+			must(t, q.Abort(t.Context(), id))
+		}
+		if took := time.Since(start); took > 50*time.Millisecond {
+			t.Errorf("the aborts took %v, want no pause", took)
+		}
+	})
+}

@@ -30,9 +30,9 @@ func (q Queue[T]) BacklogAge(ctx context.Context) (time.Duration, error) {
 }
 
 // GroupBacklogAge returns how long the oldest job has been waiting for earlier jobs of its [Group], or
-// 0 if none is. It ignores paused groups. It reads up to 16 keys for each group in which jobs wait,
+// 0 if none is. It ignores paused groups. It reads up to 256 of those jobs in each group,
 // and is otherwise like BacklogAge.
-func (q Queue[T]) GroupBacklogAge(ctx context.Context) (age time.Duration, _ error) {
+func (q Queue[T]) GroupBacklogAge(ctx context.Context) (age time.Duration, err error) {
 	rev, err := q.revision(ctx)
 	if err != nil {
 		return 0, err
@@ -45,7 +45,7 @@ func (q Queue[T]) GroupBacklogAge(ctx context.Context) (age time.Duration, _ err
 		paused[pause.Key] = true
 	}
 	for rest := kv.Prefix(lineKeys); ; {
-		jobs, err := q.list(ctx, rest, kv.Limit(firstRows), kv.AtLeast(rev))
+		jobs, err := q.list(ctx, rest, kv.Limit(maxRows), kv.AtLeast(rev))
 		if err != nil {
 			return 0, err
 		}
@@ -65,7 +65,7 @@ func (q Queue[T]) GroupBacklogAge(ctx context.Context) (age time.Duration, _ err
 // RunningAge returns how long the oldest attempt has been running, or 0 if none is. An attempt whose
 // worker has died counts until another worker ends it. RunningAge reads a key for each attempt, and
 // is otherwise like BacklogAge.
-func (q Queue[T]) RunningAge(ctx context.Context) (age time.Duration, _ error) {
+func (q Queue[T]) RunningAge(ctx context.Context) (age time.Duration, err error) {
 	rev, err := q.revision(ctx)
 	if err != nil {
 		return 0, err

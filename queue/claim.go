@@ -174,8 +174,12 @@ func (w *worker[T]) claimFailed(n int, err error) error {
 		w.batch = n / 2
 		return nil
 	}
-	if paused := w.pause(w.intake, err); paused != nil || w.lease == 0 || errors.Is(err, kv.ErrQuota) {
-		return paused
+	var stopping error
+	if err != nil { // otherwise a pause has ended, or Abort has written the worker's key
+		stopping = w.pause(w.intake, err)
+	}
+	if stopping != nil || w.lease == 0 || errors.Is(err, kv.ErrQuota) {
+		return stopping
 	}
 	ctx, cancel := w.withGrace() // even if the lease is in doubt: the jobs then go back, and no attempt counts
 	defer cancel()

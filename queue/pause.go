@@ -11,7 +11,8 @@ import (
 // absent, so no job is claimed once a pause has been committed.
 
 // Pause keeps all workers from taking jobs until Resume. Running jobs go on, and Enqueue works. The
-// pause is stored, so it outlasts restarts. Pausing a paused queue has no effect.
+// pause is stored, so it outlasts restarts. Pausing a paused queue has no effect. A full store refuses
+// a pause with kv.ErrQuota, but admits its end.
 func (q Queue[T]) Pause(ctx context.Context) error { return q.pause(ctx, pausedKeys, "") }
 
 // Resume ends a Pause, if there is one. Paused groups stay paused.
@@ -82,7 +83,11 @@ func pauseKey(id string) string { return pausedKeys + id[:groupPrefixLength] }
 
 // hold returns a transaction that sets a job aside with its turn, unless the job has moved. It
 // follows the job's claim, so it takes effect only if the job's group is paused.
-func (p position) hold() kv.Txn { return p.moveTo(lineKey(p.id, heldPlace), p.history) }
+func (p position) hold() kv.Txn {
+	h := p.history
+	h.Claimed = false
+	return p.moveTo(lineKey(p.id, heldPlace), h)
+}
 
 // awaitResume returns once the queue is not paused.
 func (q Queue[T]) awaitResume(ctx context.Context) error {

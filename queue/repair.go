@@ -2,7 +2,6 @@ package queue
 
 import (
 	"context"
-	"time"
 
 	"github.com/replkv/replkv/internal/base/keywalk"
 	"github.com/replkv/replkv/kv"
@@ -12,16 +11,14 @@ import (
 // Whoever ends such a job passes its turn on. But that can be a write of its own, so a process that
 // dies can leave the turn behind.
 
-// repair checks all turns at the worker's start, and whenever rescue asks for that. The workers
+// repair checks all turns when Work begins, and whenever rescue asks for that. The workers
 // also take turns to check them once in each maxIdle.
 func (w *worker[T]) repair() {
-	tick := time.NewTicker(maxIdle)
-	defer tick.Stop()
-	for due := true; !due || w.retry(w.intake, w.q.passAllOn) == nil; {
+	for due := false; !due || w.retry(w.intake, w.q.passAllOn) == nil; {
 		select {
 		case <-w.repairs:
 			due = true
-		case now := <-tick.C:
+		case now := <-w.repairTick:
 			seat := w.seat.Load()
 			due = now.UnixNano()/int64(maxIdle)%int64(seat.of) == int64(seat.index)
 		case <-w.intake.Done():

@@ -66,6 +66,9 @@ func (q Queue[T]) Work(ctx context.Context, n int, do func(ctx context.Context, 
 		return invalid("Work needs a function, and at least one goroutine; n is %d", n)
 	}
 	c := &crew[T]{q: q, keys: q.keys(), do: do, slots: n, running: map[attemptID]*slot{}, freed: make(chan struct{}, 1)}
+	c.repairs = make(chan struct{}, 1)
+	c.repairTick = time.Tick(maxIdle)
+	wait.Wake(c.repairs)
 	var quit context.CancelCauseFunc
 	var interrupt func()
 	c.taking, quit = context.WithCancelCause(ctx)
@@ -115,6 +118,8 @@ type crew[T any] struct {
 
 	panics, deadLetters limitedLog
 	sweeper             sweeper
+	repairs             chan struct{} // wakes repair
+	repairTick          <-chan time.Time
 
 	freed   chan struct{} // signals that running has shrunk
 	mu      sync.Mutex    // protects running and its slots
@@ -136,7 +141,6 @@ type worker[T any] struct {
 
 	revoked atomic.Bool          // the lease was taken away while the worker could still renew it
 	seat    atomic.Pointer[seat] // set by rescue
-	repairs chan struct{}        // wakes repair
 
 	departed bool // a worker has gone since rescue last ran; used only by rescue
 
@@ -161,11 +165,7 @@ const (
 
 // shift runs one worker until it takes no more jobs. Its jobs may go on, and keep its lease alive.
 func (c *crew[T]) shift() {
-	w := &worker[T]{
-		crew:    c,
-		batch:   maxClaims,
-		repairs: make(chan struct{}, 1),
-	}
+	w := &worker[T]{crew: c, batch: maxClaims}
 	w.seat.Store(&seat{of: 1})
 	w.ctx, w.lose = context.WithCancel(c.jobsCtx)
 	w.intake, w.retire = context.WithCancel(w.ctx)

@@ -55,7 +55,7 @@ func (a *app) queueCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "queue", Short: "List job queues and their jobs, pause them, abort jobs, and retry or discard dead letters", Example: "  replkv queue ls"}
 	cmd.AddCommand(withClient(patience, &cobra.Command{Use: "ls [PREFIX]", Short: "List the queues that have jobs, workers or pauses", Args: cobra.MaximumNArgs(1),
 		Long: "List the queues that have jobs, workers or pauses. It reads all other keys below PREFIX to find them.\n" +
-			"It begins with the top folders, and a terminal shows the queues found so far. --json names the paused groups.", Example: "  replkv queue ls tenants/a/"}, a.listQueues),
+			"It begins with the top folders, and a terminal shows the queues found so far.", Example: "  replkv queue ls tenants/a/"}, a.listQueues),
 		a.jobsCommand(),
 		withClient(patience, &cobra.Command{Use: "dead QUEUE", Short: "List the dead letters of a queue (jobs that have failed for good)", Args: cobra.ExactArgs(1),
 			Example: "  replkv queue dead mails/"}, a.listDead),
@@ -77,9 +77,12 @@ func (a *app) listQueues(ctx context.Context, db *cluster, args []string) error 
 	}
 	t := newTable(a.out, "QUEUE", "READY", "DELAYED", "RUNNING", "DEAD", "PAUSED")
 	for _, q := range found.Queues {
-		paused := map[bool]string{true: "yes", false: "no"}[q.Paused]
-		if n := len(q.PausedGroups); n > 0 && !q.Paused {
-			paused = fmt.Sprint("groups:", n)
+		paused := "no"
+		if q.Paused {
+			paused = "yes"
+		}
+		if n := len(q.PausedGroups); n > 0 { // -o json names them all
+			paused += fmt.Sprintf("; groups: %d, such as %q", n, q.PausedGroups[:min(n, 5)])
 		}
 		t.row(cell(q.Prefix), fmt.Sprint(q.Ready), fmt.Sprint(q.Delayed), fmt.Sprint(q.Running), fmt.Sprint(q.Dead), paused)
 	}
@@ -160,7 +163,7 @@ func (a *app) pauseCommand(verb, short string, all func(rawQueue, context.Contex
 	cmd := &cobra.Command{
 		Use:     verb + " QUEUE",
 		Short:   short,
-		Long:    short + ".\n" + queueNameHelp,
+		Long:    short + ". It then shows the queue, as ls does.\n" + queueNameHelp,
 		Args:    cobra.ExactArgs(1),
 		Example: "  replkv queue " + verb + " hooks/ --group endpoint-7",
 	}
@@ -170,15 +173,16 @@ func (a *app) pauseCommand(verb, short string, all func(rawQueue, context.Contex
 		switch {
 		case err != nil:
 			return err
-		case exists:
-		case strings.TrimRight(prefix, "/:") == prefix: // the separator is probably missing
+		case !exists && strings.TrimRight(prefix, "/:") == prefix: // the separator is probably missing
 			return fmt.Errorf("queue %s has no jobs or workers; give its prefix in full, such as mails/: %w", line(prefix), kv.ErrNotFound)
+		case cmd.Flags().Changed("group"): // an empty key is an error, and must not stand for the whole queue
+			err = one(queueAt(db, prefix), ctx, *group)
 		default:
-			fmt.Fprintf(a.err, "queue %s has no jobs or workers; replkv queue ls shows the queues\n", line(prefix))
+			err = all(queueAt(db, prefix), ctx)
 		}
-		if cmd.Flags().Changed("group") { // an empty key is an error, and must not stand for the whole queue
-			return one(queueAt(db, prefix), ctx, *group)
+		if err != nil {
+			return err
 		}
-		return all(queueAt(db, prefix), ctx)
+		return a.listQueues(ctx, db, []string{prefix}) // this shows a mistyped name or key
 	})
 }

@@ -3,16 +3,21 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 
 	"github.com/replkv/replkv/client"
+	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/queue"
 )
 
-func TestPauseListAndAbortJobs(t *testing.T) {
-	t.Parallel()
+// serveQueue starts a member, and returns a queue in it.
+func serveQueue(t *testing.T) (*script, queue.Queue[string]) {
 	s := &script{
 		t:   t,
 		dir: t.TempDir(),
@@ -26,25 +31,25 @@ func TestPauseListAndAbortJobs(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { db.Close() })
-	q := queue.Queue[string]{
+	return s, queue.Queue[string]{
 		Store:  db,
 		Prefix: "hooks/",
 	}
+}
 
+func TestPauseListAndAbortJobs(t *testing.T) {
+	t.Parallel()
+	s, q := serveQueue(t)
 	s.run(4, "queue pause hooks", "prefix in full")
-	s.run(0, "queue pause hooks/", "no jobs or workers")
-	s.run(0, "queue ls", "PAUSED", "hooks/", "yes")
+	s.run(0, "queue pause hooks/", "PAUSED", "hooks/", "yes")
 	s.run(0, "queue pause hooks --group b")
 	s.run(0, "queue ls -o json", `"paused":true,"pausedGroups":["b"]`)
 	s.run(3, "queue resume hooks --group=", "empty")
-	s.run(0, "queue resume hooks")
-	s.run(0, "queue ls", "groups:1")
+	s.run(0, "queue resume hooks", `no; groups: 1, such as ["b"]`)
 
 	ids := map[string]string{}
 	for _, value := range []string{"b1", "a1", "a2"} {
-		if ids[value], err = q.Enqueue(t.Context(), value, queue.Group(value[:1])); err != nil {
-			t.Fatal(err)
-		}
+		ids[value] = addToGroup(t, q, value[:1], value)
 	}
 	begun := make(chan string, len(ids))
 	causes := make(chan error, len(ids))
@@ -79,4 +84,60 @@ func TestPauseListAndAbortJobs(t *testing.T) {
 	s.run(4, "queue abort hooks "+ids["a1"], "no job")
 	s.run(0, "queue resume hooks --group b")
 	wantBegun("b1")
+}
+
+func addToGroup(t *testing.T, q queue.Queue[string], group, value string) string {
+	t.Helper()
+	id, err := q.Enqueue(t.Context(), value, queue.Group(group))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return id
+}
+
+func TestCopiedGroupKeepsItsOrder(t *testing.T) {
+	t.Parallel()
+	s, q := serveQueue(t)
+	want := []string{"first", "quick", "slow"}
+	addToGroup(t, q, "a", "first")
+	rev, err := q.Store.Update(t.Context(), func(tx *kv.Tx) error { // its key comes before that of quick
+		addToGroup(t, q, "other", "")
+		addToGroup(t, q, "a", "quick")
+		_, err := q.EnqueueIn(tx, "slow", queue.Group("a"))
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(s.dir, "hooks.jsonl"), []byte(s.run(0, "export hooks/")), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	wantOrder := func(after string) {
+		t.Helper()
+		ctx, stop := context.WithCancel(t.Context())
+		var got []string
+		q.Work(ctx, 1, func(_ context.Context, job *queue.Job[string]) error {
+			if got = append(got, job.Value); len(got) > len(want) {
+				stop()
+			}
+			return nil
+		})
+		if got = slices.DeleteFunc(got, func(value string) bool { return value == "" }); !slices.Equal(got, want) {
+			t.Errorf("after %s, the order is %q, want %q", after, got, want)
+		}
+	}
+	wantOrder("Enqueue")
+
+	s.run(0, "queue pause hooks/")
+	out := s.run(0, fmt.Sprint("copy hooks/ --delete --dry-run --revision ", rev))
+	if strings.Index(out, "hooks/turns/") < strings.LastIndex(out, "hooks/waiting/") {
+		t.Errorf("a turn is written before its job:\n%s", out)
+	}
+	s.run(0, fmt.Sprint("copy hooks/ --delete --revision ", rev))
+	s.run(0, "queue ls -o json", `"paused":true`)
+	s.run(0, "queue resume hooks/")
+	wantOrder("copy")
+
+	s.run(0, "import hooks.jsonl")
+	wantOrder("import")
 }
