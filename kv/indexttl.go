@@ -38,7 +38,7 @@ func (t IndexedTable[T]) borrowLease(tx *Tx, w *recordWrite[T]) error {
 	if !ok {
 		return invalid("this store's Update cannot create the lease for the TTL of an indexed record; use Grant and WithLease")
 	}
-	holder, err := update.LendHolder(fmt.Sprint(w.TTL, tx.prefix, t.indexPrefix()), func(s KV) (Item, func(), error) {
+	holder, err := update.LendHolder(fmt.Sprintf("%q%q", tx.prefix, t.indexPrefix()), w.TTL, func(s KV) (Item, func(), error) {
 		t.Store = Sub(s, tx.prefix) // the table's own Store may be nil, or lack the prefix of a Tx.Sub
 		release, err := t.ttlLeases(tx.ctx, w)
 		return Item{Key: w.holder, Lease: w.Lease}, release, err

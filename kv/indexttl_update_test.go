@@ -110,6 +110,59 @@ func TestRunsShareLeases(t *testing.T) {
 	})
 }
 
+func TestRunsShareLeaseForDeadline(t *testing.T) {
+	onBothWithDB(t, func(t *testing.T, db *replkv.DB, s kv.KV) {
+		end := time.Now().Add(time.Hour)
+		runs := 0
+		must(t, errOnly(s.Update(t.Context(), func(tx *kv.Tx) error {
+			if runs++; runs > 2 {
+				return errors.New("the Update conflicts with itself")
+			}
+			time.Sleep(time.Millisecond)
+			return errors.Join(errOnly(tx.Count(kv.All())), users(s, byAge).In(tx).Set("ann", user{}, kv.TTL(time.Until(end))))
+		})))
+		wantLeases(t, db, 1)
+	})
+}
+
+func TestRunReplacesLeaseThatHasEnded(t *testing.T) {
+	onBothWithDB(t, func(t *testing.T, db *replkv.DB, s kv.KV) {
+		first := true
+		must(t, errOnly(s.Update(t.Context(), func(tx *kv.Tx) error {
+			err := errors.Join(errOnly(tx.GetMany("other")), users(s, byAge).In(tx).Set("ann", user{}, kv.TTL(2*time.Second)))
+			if first {
+				first = false
+				time.Sleep(4 * time.Second)
+				must(t, errOnly(s.Set(t.Context(), "other", nil)))
+			}
+			return err
+		})))
+		wantLeases(t, db, 1)
+	})
+}
+
+func TestUpdateReleasesLeasesTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := replkvtest.NewCluster(t, 3)
+		leader := c.Leader()
+		var failed time.Time
+		_, err := c.DB(leader).Update(t.Context(), func(tx *kv.Tx) error {
+			for i := range 5 {
+				must(t, users(nil, byAge).In(tx).Set(fmt.Sprint(i), user{}, kv.TTL(time.Hour)))
+			}
+			c.Partition([]int{leader}, []int{(leader + 1) % 3, (leader + 2) % 3})
+			failed = time.Now()
+			return errors.New("the function fails")
+		})
+		if took := time.Since(failed); err == nil || took > time.Second {
+			t.Errorf("Update has returned %v after %v, want the error within a second", err, took)
+		}
+		c.Heal()
+		time.Sleep(time.Minute)
+		wantLeases(t, c.DB(leader), 0)
+	})
+}
+
 func TestUpdateReleasesUnusedLeases(t *testing.T) {
 	failure := errors.New("the function fails")
 	for name, c := range map[string]struct {

@@ -3,13 +3,16 @@
 // parameters stand for the types of packages that import this one.
 package capability
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // Package kv looks for these in a kv.Snapshot. Package verbs describes them.
 type (
 	EndExplainer                 interface{ ExplainEnd(error) error }
 	HolderLender[KV, Holder any] interface {
-		LendHolder(kind string, create func(KV) (Holder, func(), error)) (Holder, error)
+		LendHolder(kind string, ttl time.Duration, create func(KV) (Holder, func(), error)) (Holder, error)
 	}
 	SetupAdder[Compare, Op any] interface{ AddSetup(Compare, Op) }
 	StoreMatcher[KV any]        interface{ Serves(KV) (yes, known bool) }

@@ -1,6 +1,11 @@
 package verbs
 
-import "github.com/replkv/replkv/kv"
+import (
+	"sync"
+	"time"
+
+	"github.com/replkv/replkv/kv"
+)
 
 // This file lets the runs of an Update share holders. A holder is a temporary key that keeps a new
 // lease until the commit attaches other keys to it; see kv/indexttl.go. With new holders in each run,
@@ -8,20 +13,32 @@ import "github.com/replkv/replkv/kv"
 
 // holder is a temporary key that an Update has created.
 type holder struct {
-	kind    string
+	kind    string // "" once it must not be lent again
+	ttl     time.Duration
 	item    kv.Item
 	release func()
 	run     kv.Snapshot // of the latest run that has borrowed it
+	reused  bool
+}
+
+// holders belong to one Update.
+type holders struct {
+	began time.Time
+	all   []*holder
 }
 
 // LendHolder returns a holder of this kind that the run has not borrowed yet. If earlier runs have left
 // none, it calls create with the Update's store. The run must delete the holder's key. create also
 // returns a function that releases the holder, even after an error. Update calls that function unless it
 // knows that such a run has committed.
-func (o owned) LendHolder(kind string, create func(kv.KV) (kv.Item, func(), error)) (kv.Item, error) {
-	for _, h := range *o.holders {
-		if h.kind == kind && h.run != o.Snapshot {
+//
+// The holder's TTL may be longer than ttl by as much as the Update has taken. So runs that calculate
+// their TTL from one deadline share a holder.
+func (o owned) LendHolder(kind string, ttl time.Duration, create func(kv.KV) (kv.Item, func(), error)) (kv.Item, error) {
+	for _, h := range o.holders.all {
+		if h.kind == kind && h.run != o.Snapshot && h.ttl >= ttl && h.ttl-ttl <= time.Since(o.holders.began) {
 			h.run = o.Snapshot
+			h.reused = true
 			return h.item, nil
 		}
 	}
@@ -30,6 +47,39 @@ func (o owned) LendHolder(kind string, create func(kv.KV) (kv.Item, func(), erro
 		release()
 		return item, err
 	}
-	*o.holders = append(*o.holders, &holder{kind, item, release, o.Snapshot})
+	o.holders.all = append(o.holders.all, &holder{
+		kind:    kind,
+		ttl:     ttl,
+		item:    item,
+		release: release,
+		run:     o.Snapshot,
+	})
 	return item, nil
+}
+
+// retire stops lending the holders that a later run has borrowed, because their leases may have ended
+// since. It reports whether there were any.
+func (hs *holders) retire() (some bool) {
+	for _, h := range hs.all {
+		if h.reused && h.kind != "" {
+			h.kind = ""
+			some = true
+		}
+	}
+	return some
+}
+
+// release releases the holders that the run with the snapshot committed has not borrowed. It does so
+// concurrently, because each release may wait.
+func (hs *holders) release(committed kv.Snapshot) {
+	if hs.all == nil { // saves an allocation
+		return
+	}
+	var releases sync.WaitGroup
+	for _, h := range hs.all {
+		if h.run != committed {
+			releases.Go(h.release)
+		}
+	}
+	releases.Wait()
 }
