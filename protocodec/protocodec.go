@@ -36,8 +36,8 @@ func (Codec) Unmarshal(data []byte, v any) error {
 		v = p.Interface()
 	}
 	m, ok := v.(proto.Message)
-	if !ok {
-		return fmt.Errorf("protocodec: %T is not a pointer to a protobuf message", v)
+	if !ok || m.ProtoReflect().Descriptor() == nil { // a new dynamic message has none
+		return fmt.Errorf("protocodec: %T is not a pointer to a generated protobuf message", v)
 	}
 	return proto.Unmarshal(data, m)
 }

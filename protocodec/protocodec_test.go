@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/dynamicpb"
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/typepb"
@@ -143,7 +144,7 @@ func TestRefusals(t *testing.T) {
 			t.Errorf("Marshal has accepted a %T", v)
 		}
 	}
-	for _, v := range []any{nil, (**structpb.Value)(nil), new(int), new(*int), new(proto.Message)} {
+	for _, v := range []any{nil, (**structpb.Value)(nil), new(int), new(*int), new(proto.Message), new(*dynamicpb.Message)} {
 		if c.Unmarshal(nil, v) == nil {
 			t.Errorf("Unmarshal has accepted a %T", v)
 		}
