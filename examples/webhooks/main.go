@@ -2,7 +2,7 @@
 // its events in order, and one that is down does not hold up the others.
 //
 // It has no authentication, and listens only on loopback. A real service must also refuse URLs that
-// lead into its own network.
+// lead into its own network. It keeps its store in the folder "data". The URL below stands for a receiver of yours.
 //
 //	go run ./examples/webhooks
 //	curl -X PUT localhost:8080/acme/endpoints/billing -d '"http://localhost:9000/hook"'
@@ -36,7 +36,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	if err := errors.Join(newService(db, http.DefaultClient).run(ctx, l), db.Close()); err != nil {
+	if err := errors.Join(newService(db, http.DefaultTransport).run(ctx, l), db.Close()); err != nil {
 		log.Fatal(err)
 	}
 }

@@ -46,10 +46,14 @@ type service struct {
 	deliveries queue.Queue[delivery]
 }
 
-func newService(db *replkv.DB, client *http.Client) *service {
+func newService(db *replkv.DB, transport http.RoundTripper) *service {
 	return &service{
-		db:     db,
-		client: client,
+		db: db,
+		client: &http.Client{
+			Transport: transport,
+			// A redirect would be followed with a GET without the event, whose success would finish the job.
+			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		},
 		deliveries: queue.Queue[delivery]{
 			Store:       db,
 			Prefix:      "deliveries/",
@@ -110,6 +114,9 @@ func (s *service) publish(ctx context.Context, tenant string, e event) error {
 
 // register sets the URL of an endpoint, and goes on with its deliveries if it was gone.
 func (s *service) register(ctx context.Context, tenant, endpoint, target string) error {
+	if u, err := url.Parse(target); err != nil || u.Host == "" {
+		return fmt.Errorf("%w: %q is not a URL", replkv.ErrInvalidArgument, target)
+	}
 	if _, err := s.endpoints(tenant).Set(ctx, endpoint, target); err != nil {
 		return err
 	}

@@ -24,6 +24,9 @@ type receivers struct {
 
 func (rs *receivers) RoundTrip(r *http.Request) (*http.Response, error) {
 	var e event
+	if r.Method == http.MethodGet {
+		return httptest.NewRecorder().Result(), nil
+	}
 	if err := json.NewDecoder(r.Body).Decode(&e); err != nil {
 		return nil, err
 	}
@@ -36,6 +39,8 @@ func (rs *receivers) RoundTrip(r *http.Request) (*http.Response, error) {
 	case r.Host == "hangs-once" && first:
 		<-r.Context().Done()
 		return nil, r.Context().Err()
+	case r.Host == "redirects-once" && first:
+		http.Redirect(w, r, "http://login", http.StatusFound)
 	case r.Host == "gone":
 		w.WriteHeader(http.StatusGone)
 	default:
@@ -62,7 +67,7 @@ func TestDeliveries(t *testing.T) {
 			got:   map[string][]string{},
 		}
 		db := replkvtest.Open(t)
-		s := newService(db, &http.Client{Transport: rs})
+		s := newService(db, rs)
 		var worker sync.WaitGroup
 		t.Cleanup(worker.Wait)
 		worker.Go(func() { s.deliveries.Work(t.Context(), slots, s.deliver) })
@@ -75,7 +80,7 @@ func TestDeliveries(t *testing.T) {
 			}
 			return w.Body.String()
 		}
-		for _, host := range []string{"works", "hangs-once", "gone"} {
+		for _, host := range []string{"works", "hangs-once", "redirects-once", "gone"} {
 			call("PUT", "/acme/endpoints/"+host, `"http://`+host+`"`)
 		}
 		all := []string{"1", "2", "3"}
@@ -88,6 +93,7 @@ func TestDeliveries(t *testing.T) {
 		rs.want(t, "hangs-once")
 		time.Sleep(2 * timeout)
 		rs.want(t, "hangs-once", all...)
+		rs.want(t, "redirects-once", all...)
 		call("PUT", "/acme/endpoints/gone", `"http://moved"`)
 		time.Sleep(time.Second)
 		rs.want(t, "moved", all...)
