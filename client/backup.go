@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"io"
 
-	"google.golang.org/grpc"
-
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/kv"
 )
@@ -26,9 +24,7 @@ func (c *Client) Backup(ctx context.Context, w io.Writer, opts ...kv.ReadOption)
 	s := newStream[replkvv1.BackupResponse](ctx, c, "Backup")
 	defer s.close()
 	written := int64(0)
-	err = s.open(func(ctx context.Context, rpc services) (grpc.ServerStreamingClient[replkvv1.BackupResponse], error) {
-		return rpc.Backup(ctx, &replkvv1.BackupRequest{Read: read})
-	})
+	err = openStream(s, services.Backup, &replkvv1.BackupRequest{Read: read})
 	for ; err == nil && s.msg != nil; err = s.next() {
 		n, werr := w.Write(s.msg.GetData())
 		if written += int64(n); werr != nil {

@@ -13,11 +13,8 @@ func rangeToProto(r kv.Range) (*replkvv1.Range, error) {
 	if err := r.Validate(); err != nil {
 		return nil, err
 	}
-	from, to, open := r.Bounds()
-	if open {
-		to = ""
-	}
-	return &replkvv1.Range{From: []byte(from), To: []byte(to), Open: open}, checkSize(len(from) + len(to))
+	out := validRange(r)
+	return out, checkSize(len(out.From) + len(out.To))
 }
 
 func conditionToProto(conditional bool, rev kv.Revision) *replkvv1.Condition {

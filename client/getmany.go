@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"google.golang.org/grpc"
-
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/kv"
 )
@@ -45,17 +43,13 @@ func getManyRequest(keys []string) *replkvv1.GetManyRequest {
 // getSome reads as many of the keys as fit into one RPC, and returns how many it has read.
 func (c *Client) getSome(ctx context.Context, keys []string, out map[string]kv.Item) (int, error) {
 	req := getManyRequest(keys)
-	var res *replkvv1.GetManyResponse
-	err := c.do(ctx, "GetMany", reads, func(ctx context.Context, s services, opts ...grpc.CallOption) (err error) {
-		res, err = s.GetMany(ctx, req, opts...)
-		return err
-	})
+	res, err := invoke(ctx, c, "GetMany", reads, services.GetMany, req)
 	if err != nil {
 		return 0, err
 	}
 	n := len(res.GetResults())
 	if n == 0 || n > len(req.Keys) {
-		return 0, &kv.Error{Op: "GetMany", Outcome: kv.OutcomeNotDone, Err: fmt.Errorf("%w: the response has %d results for %d keys", kv.ErrCorrupt, n, len(req.Keys))}
+		return 0, refused("GetMany", fmt.Errorf("%w: the response has %d results for %d keys", kv.ErrCorrupt, n, len(req.Keys)))
 	}
 	for i, r := range res.GetResults() {
 		switch {

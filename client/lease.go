@@ -81,11 +81,7 @@ func (c *Client) keepAlive(ctx context.Context, op string, id kv.LeaseID) (time.
 	if err := id.Validate(); err != nil {
 		return 0, refused(op, err)
 	}
-	var res *replkvv1.KeepAliveResponse
-	err := c.do(ctx, op, settles, func(ctx context.Context, s services, opts ...grpc.CallOption) (err error) {
-		res, err = s.KeepAlive(ctx, &replkvv1.KeepAliveRequest{Id: int64(id)}, opts...)
-		return err
-	})
+	res, err := invoke(ctx, c, op, settles, services.KeepAlive, &replkvv1.KeepAliveRequest{Id: int64(id)})
 	if e, ok := errors.AsType[*kv.Error](err); ok {
 		e.Op = op
 		if errors.Is(err, kv.ErrLeaseNotFound) {
@@ -111,11 +107,7 @@ func (c *Client) TimeToLive(ctx context.Context, id kv.LeaseID, opts ...kv.Lease
 	if err := id.Validate(); err != nil {
 		return kv.LeaseInfo{}, refused("TimeToLive", err)
 	}
-	var res *replkvv1.LeaseInfo
-	err := c.do(ctx, "TimeToLive", reads, func(ctx context.Context, s services, opts ...grpc.CallOption) (err error) {
-		res, err = s.TimeToLive(ctx, &replkvv1.TimeToLiveRequest{Id: int64(id), Keys: o.Keys}, opts...)
-		return err
-	})
+	res, err := invoke(ctx, c, "TimeToLive", reads, services.TimeToLive, &replkvv1.TimeToLiveRequest{Id: int64(id), Keys: o.Keys})
 	if err != nil {
 		return kv.LeaseInfo{}, err
 	}

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"iter"
 
-	"google.golang.org/grpc"
-
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/leasemove"
@@ -26,9 +24,7 @@ func (l leaseLister) LeasePages(ctx context.Context) iter.Seq2[[]leasemove.Info,
 		var last int64
 		for {
 			before := last
-			err := s.open(func(ctx context.Context, rpc services) (grpc.ServerStreamingClient[replkvv1.LeasesResponse], error) {
-				return rpc.Leases(ctx, &replkvv1.LeasesRequest{})
-			})
+			err := openStream(s, services.Leases, &replkvv1.LeasesRequest{})
 			for ; err == nil && s.msg != nil; err = s.next() {
 				page := make([]leasemove.Info, 0, len(s.msg.GetLeases()))
 				for _, m := range s.msg.GetLeases() {

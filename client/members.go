@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"google.golang.org/grpc"
-
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/kv"
 )
@@ -18,19 +16,13 @@ import (
 // Status returns what the responding member knows about itself and the cluster. To ask a particular
 // member, use a client with that member as its only endpoint. The server must have called
 // db.RegisterAdmin.
-func (c *Client) Status(ctx context.Context) (res *replkvv1.StatusResponse, err error) {
-	err = c.do(ctx, "Status", reads, func(ctx context.Context, s services, opts ...grpc.CallOption) (err error) {
-		res, err = s.Status(ctx, &replkvv1.StatusRequest{}, opts...)
-		return err
-	})
-	return res, err
+func (c *Client) Status(ctx context.Context) (*replkvv1.StatusResponse, error) {
+	return invoke(ctx, c, "Status", reads, services.Status, &replkvv1.StatusRequest{})
 }
 
 // Members returns the members of the cluster. The read is linearizable. See kv.Cluster.
 func (c *Client) Members(ctx context.Context) (kv.Membership, error) {
-	return c.membership(ctx, "Members", reads, func(ctx context.Context, s services, opts ...grpc.CallOption) (*replkvv1.Membership, error) {
-		return s.Members(ctx, &replkvv1.MembersRequest{}, opts...)
-	})
+	return membership(invoke(ctx, c, "Members", reads, services.Members, &replkvv1.MembersRequest{}))
 }
 
 // AddVoter adds a member and waits until it has caught up and become a voter. This may take longer
@@ -38,36 +30,28 @@ func (c *Client) Members(ctx context.Context) (kv.Membership, error) {
 func (c *Client) AddVoter(ctx context.Context, id, addr string, opts ...kv.MemberOption) (kv.Membership, error) {
 	ifIndex, eff := changeOptions(opts)
 	req := &replkvv1.AddVoterRequest{Id: id, Address: addr, IfIndex: ifIndex}
-	return c.membership(ctx, "AddVoter", eff, func(ctx context.Context, s services, opts ...grpc.CallOption) (*replkvv1.Membership, error) {
-		return s.AddVoter(ctx, req, opts...)
-	})
+	return membership(invoke(ctx, c, "AddVoter", eff, services.AddVoter, req))
 }
 
 // AddNonvoter adds a member that does not count towards the quorum. See kv.Cluster.
 func (c *Client) AddNonvoter(ctx context.Context, id, addr string, opts ...kv.MemberOption) (kv.Membership, error) {
 	ifIndex, eff := changeOptions(opts)
 	req := &replkvv1.AddNonvoterRequest{Id: id, Address: addr, IfIndex: ifIndex, Spare: kv.MemberOptionsOf(opts).Spare}
-	return c.membership(ctx, "AddNonvoter", eff, func(ctx context.Context, s services, opts ...grpc.CallOption) (*replkvv1.Membership, error) {
-		return s.AddNonvoter(ctx, req, opts...)
-	})
+	return membership(invoke(ctx, c, "AddNonvoter", eff, services.AddNonvoter, req))
 }
 
 // Promote waits until a non-voter has caught up and then makes it a voter. See kv.Cluster.
 func (c *Client) Promote(ctx context.Context, id string, opts ...kv.MemberOption) (kv.Membership, error) {
 	ifIndex, eff := changeOptions(opts)
 	req := &replkvv1.PromoteRequest{Id: id, IfIndex: ifIndex}
-	return c.membership(ctx, "Promote", eff, func(ctx context.Context, s services, opts ...grpc.CallOption) (*replkvv1.Membership, error) {
-		return s.Promote(ctx, req, opts...)
-	})
+	return membership(invoke(ctx, c, "Promote", eff, services.Promote, req))
 }
 
 // Remove permanently removes a member. See kv.Cluster.
 func (c *Client) Remove(ctx context.Context, id string, opts ...kv.MemberOption) (kv.Membership, error) {
 	ifIndex, eff := changeOptions(opts)
 	req := &replkvv1.RemoveRequest{Id: id, IfIndex: ifIndex}
-	m, err := c.membership(ctx, "Remove", eff, func(ctx context.Context, s services, opts ...grpc.CallOption) (*replkvv1.Membership, error) {
-		return s.Remove(ctx, req, opts...)
-	})
+	m, err := membership(invoke(ctx, c, "Remove", eff, services.Remove, req))
 	if !errors.Is(err, kv.ErrMemberNotFound) || kv.OutcomeOf(err) == kv.OutcomeNotDone {
 		return m, err
 	}
@@ -86,19 +70,15 @@ func (c *Client) TransferLeadership(ctx context.Context, to string) error {
 		eff = writes
 	}
 	req := &replkvv1.TransferLeadershipRequest{To: to}
-	return c.do(ctx, "TransferLeadership", eff, func(ctx context.Context, s services, opts ...grpc.CallOption) error {
-		_, err := s.TransferLeadership(ctx, req, opts...)
-		return err
-	})
+	_, err := invoke(ctx, c, "TransferLeadership", eff, services.TransferLeadership, req)
+	return err
 }
 
 // Upgrade raises the cluster's format to the newest one that the member it reaches knows. See
 // replkv.DB.Upgrade.
 func (c *Client) Upgrade(ctx context.Context) error {
-	return c.do(ctx, "Upgrade", settles, func(ctx context.Context, s services, opts ...grpc.CallOption) error {
-		_, err := s.Upgrade(ctx, &replkvv1.UpgradeRequest{}, opts...)
-		return err
-	})
+	_, err := invoke(ctx, c, "Upgrade", settles, services.Upgrade, &replkvv1.UpgradeRequest{})
+	return err
 }
 
 // Compact deletes the history before revision rev. From then on, reads at earlier revisions fail
@@ -108,10 +88,7 @@ func (c *Client) Compact(ctx context.Context, rev kv.Revision) error {
 	if rev < 1 {
 		return refused("Compact", fmt.Errorf("%w: revision %d is not positive", kv.ErrInvalidArgument, rev))
 	}
-	err := c.do(ctx, "Compact", settles, func(ctx context.Context, s services, opts ...grpc.CallOption) error {
-		_, err := s.ClusterClient.Compact(ctx, &replkvv1.CompactRequest{Revision: int64(rev)}, opts...)
-		return err
-	})
+	_, err := invoke(ctx, c, "Compact", settles, services.Compact, &replkvv1.CompactRequest{Revision: int64(rev)})
 	if errors.Is(err, kv.ErrCompacted) && kv.OutcomeOf(err) != kv.OutcomeNotDone {
 		return nil // an earlier attempt succeeded, but its response was lost
 	}
@@ -126,14 +103,8 @@ func changeOptions(opts []kv.MemberOption) (ifIndex *uint64, eff effect) {
 	return nil, settles
 }
 
-// membership makes a call that returns the members of the cluster.
-func (c *Client) membership(ctx context.Context, op string, eff effect,
-	fn func(context.Context, services, ...grpc.CallOption) (*replkvv1.Membership, error)) (kv.Membership, error) {
-	var res *replkvv1.Membership
-	err := c.do(ctx, op, eff, func(ctx context.Context, s services, opts ...grpc.CallOption) (err error) {
-		res, err = fn(ctx, s, opts...)
-		return err
-	})
+// membership converts the result of a call that returns the members of the cluster.
+func membership(res *replkvv1.Membership, err error) (kv.Membership, error) {
 	if err != nil {
 		return kv.Membership{}, err
 	}

@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-
-	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 )
 
 // This file keeps a large transfer on a slow link. A probe or its answer queues behind the transfer, so
@@ -53,7 +51,7 @@ func (l *link) congested(ctx context.Context, received int64, patience time.Dura
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	err := l.try(ctx, nil, func(ctx context.Context, s services, opts ...grpc.CallOption) error {
-		_, err := s.Revision(ctx, &replkvv1.RevisionRequest{Read: &replkvv1.ReadOptions{Local: true}}, opts...)
+		_, err := s.Revision(ctx, localRevision(), opts...)
 		return err
 	})
 	return err != nil && errors.Is(err, context.DeadlineExceeded) && flows(received)

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"google.golang.org/grpc"
-
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/kv"
@@ -25,11 +23,7 @@ func (l line) AwaitTurn(ctx context.Context, want verbs.TurnRequest) (verbs.Turn
 			Lost:  int64(want.Lost),
 		},
 	}
-	var res *replkvv1.RevisionResponse
-	err := l.c.do(ctx, "Update", reads, func(ctx context.Context, s services, opts ...grpc.CallOption) (err error) {
-		res, err = s.Revision(ctx, req, opts...)
-		return err
-	})
+	res, err := invoke(ctx, l.c, "Update", reads, services.Revision, req)
 	if err != nil {
 		return verbs.Turn{}, err
 	}
