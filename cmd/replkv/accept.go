@@ -46,11 +46,8 @@ Exit code: 0 no dispute is open any more; 1 the running members differ, or could
 			return badUsage("%s: %s", members[i].GetAddress(), text)
 		case err != nil:
 			return fmt.Errorf("member %s: %s", cell(leader), escaped(text))
-		case a.json:
-			return a.printJSON(map[string]bool{"accepted": true})
 		}
-		_, err = fmt.Fprintln(a.out, "no dispute is open")
-		return err
+		return a.printResult(map[string]bool{"accepted": true}, "no dispute is open")
 	}
 	return cmd
 }

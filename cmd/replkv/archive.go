@@ -178,11 +178,7 @@ directory that is named after the timeline, and the timeline's files in the dire
 			result["undecided"] = r.Undecided
 			text += "\nthe timelines that they continued are a branch again; if those are not the ones to keep, run: replkv archive retire ARCHIVE " + escaped(strings.Join(r.Undecided, " "))
 		}
-		if a.json {
-			return a.printJSON(result)
-		}
-		_, err = fmt.Fprintln(a.out, text)
-		return err
+		return a.printResult(result, text)
 	}
 	return cmd
 }
@@ -209,11 +205,7 @@ func (a *app) verifyArchiveCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if a.json {
-			return a.printJSON(reached)
-		}
-		_, err = fmt.Fprintf(a.out, "good: timeline %s restores %v\n", cell(reached.Timeline), reached.Point)
-		return err
+		return a.printResult(reached, fmt.Sprintf("good: timeline %s restores %v", cell(reached.Timeline), reached.Point))
 	}
 	return cmd
 }

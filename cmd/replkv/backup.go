@@ -219,10 +219,7 @@ func (a *app) showFounded(cfg replkv.Config, got restored) error {
 	if cfg.ClusterToken != "" {
 		more += flagWords("cluster-token", cfg.ClusterToken)
 	}
-	next := serveLine(cfg.ID, cfg.Addr, !cfg.InsecurePeers, more)
-	if cfg.Secret != "" {
-		next = secretServeLine(cfg.ID, cfg.Addr, more)
-	}
+	next := serveLine(cfg.ID, cfg.Addr, more+securityFlags(cfg.Addr, cfg.Secret, !cfg.InsecurePeers))
 	notes := "If your members have --voters, you do not need the command below: make this the directory of the first member, and start all with their usual flags\n"
 	if len(cfg.InitialCluster) > 1 || strings.Contains(cfg.Peers, ",") {
 		notes += "The new cluster has all members of --peers, so restore each of them from the same data\n"
@@ -238,23 +235,26 @@ func (a *app) showFounded(cfg replkv.Config, got restored) error {
 }
 
 // serveLine returns the command line for starting a member.
-func serveLine(id, addr string, tls bool, more string) string {
-	switch {
-	case tls:
-		more += " --ca ... --cert ... --key ..."
-	case !loopback(hostOf(addr)):
-		more += " --insecure"
-	}
+func serveLine(id, addr, more string) string {
 	return "replkv serve" + flagWords("id", id) + flagWords("addr", addr) + more
 }
 
-func (a *app) showBackup(name string, info replkv.BackupInfo) error {
-	if a.json {
-		return a.printJSON(backupReport(name, info))
+// securityFlags returns the flags that a suggested command needs for a member at addr. It never shows the secret.
+func securityFlags(addr, secret string, tls bool) string {
+	switch {
+	case secret != "":
+		return " --secret-file ..."
+	case tls:
+		return " --ca ... --cert ... --key ..."
+	case !loopback(addr):
+		return " --insecure"
 	}
-	_, err := fmt.Fprintf(a.out, "%s: good, %s, revision %d, cluster %.8s, members %s\n",
-		line(name), input.FormatBytes(info.Bytes), info.Revision, health.ClusterText(info.Cluster[:]), membersText(info.Members))
-	return err
+	return ""
+}
+
+func (a *app) showBackup(name string, info replkv.BackupInfo) error {
+	return a.printResult(backupReport(name, info), fmt.Sprintf("%s: good, %s, revision %d, cluster %.8s, members %s",
+		line(name), input.FormatBytes(info.Bytes), info.Revision, health.ClusterText(info.Cluster[:]), membersText(info.Members)))
 }
 
 func backupReport(name string, info replkv.BackupInfo) any {

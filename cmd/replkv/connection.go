@@ -120,7 +120,7 @@ func (c *connection) tls(names ...string) (*tls.Config, error) {
 			return nil, badUsage("--cert, --key and --server-name need --ca")
 		}
 		for _, addr := range c.endpoints {
-			if !c.insecure && !loopback(hostOf(addr)) {
+			if !c.insecure && !loopback(addr) {
 				return nil, badUsage("%s is another host: give %s, or --ca, --cert and --key, or --insecure to send plain text", addr, giveSecret)
 			}
 		}
@@ -218,7 +218,8 @@ func hostOf(addr string) string {
 	return host
 }
 
-func loopback(host string) bool { return input.Loopback(host) }
+// loopback reports whether only this machine can reach addr.
+func loopback(addr string) bool { return input.Loopback(hostOf(addr)) }
 
 // dial connects to a single member. The member's certificate may contain id instead of the host.
 func (c *connection) dial(addr, id string) (*grpc.ClientConn, error) {

@@ -59,11 +59,7 @@ func (a *app) dropIndex(ctx context.Context, db *cluster, args []string) error {
 		if err := (kv.IndexedTable[struct{}]{Store: db.Client, Prefix: elsewhere, IndexPrefix: indexPrefix}).DropIndex(ctx, name); err != nil {
 			return err
 		}
-		if a.json {
-			return a.printJSON(map[string]string{"table": table, "dropped": name})
-		}
-		_, err = fmt.Fprintf(a.out, "dropped index %s of %s\n", line(name), line(table))
-		return err
+		return a.printResult(map[string]string{"table": table, "dropped": name}, fmt.Sprintf("dropped index %s of %s", line(name), line(table)))
 	}
 	return fmt.Errorf("table %s has no index %s: %w", line(table), line(name), kv.ErrNotFound)
 }

@@ -64,9 +64,7 @@ commands can be repeated.`,
 		a.memberChange(patience, &cobra.Command{Use: "ls", Aliases: []string{"list"}, Args: cobra.NoArgs,
 			Short:   "List the members",
 			Example: "  replkv member ls"},
-			func(ctx context.Context, db *cluster, _ []string) (kv.Membership, error) {
-				return db.Members(ctx)
-			}),
+			listMembers),
 		a.memberChange(catchUp, &cobra.Command{Use: "promote ID", Args: cobra.ExactArgs(1),
 			Short:   "Make a non-voter a voter once it has caught up",
 			Example: "  replkv member promote 5"},
@@ -94,7 +92,11 @@ commands can be repeated.`,
 // membersCommand is "member ls" under the name that Consul has for it.
 func (a *app) membersCommand() *cobra.Command {
 	return a.memberChange(patience, &cobra.Command{Use: "members", Args: cobra.NoArgs, Short: "List the members, like member ls", Example: "  replkv members"},
-		func(ctx context.Context, db *cluster, _ []string) (kv.Membership, error) { return db.Members(ctx) })
+		listMembers)
+}
+
+func listMembers(ctx context.Context, db *cluster, _ []string) (kv.Membership, error) {
+	return db.Members(ctx)
 }
 
 func (a *app) leaderCommand() *cobra.Command {
@@ -110,11 +112,7 @@ func (a *app) leaderCommand() *cobra.Command {
 		if i < 0 || r.Health == health.ClusterNoQuorum {
 			return fmt.Errorf("%w: %s", kv.ErrNoLeader, r.Summary)
 		}
-		if a.json {
-			return a.printJSON(memberRow{r.Leader, r.Members[i].Address, r.Members[i].Voter, r.Members[i].Zone})
-		}
-		_, err = fmt.Fprintln(a.out, cell(r.Leader))
-		return err
+		return a.printResult(memberRow{r.Leader, r.Members[i].Address, r.Members[i].Voter, r.Members[i].Zone}, cell(r.Leader))
 	}
 	return cmd
 }

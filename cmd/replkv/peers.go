@@ -30,7 +30,7 @@ func (m *member) readPeers() (complete string, others []replkv.Member, err error
 	listed := slices.ContainsFunc(list, func(x replkv.Member) bool { return x.ID == m.id || x.Addr == addr })
 	// Without --addr, this member is at the default address, where only members on this machine can
 	// reach it.
-	local := !slices.ContainsFunc(list, func(x replkv.Member) bool { return !loopback(hostOf(x.Addr)) })
+	local := !slices.ContainsFunc(list, func(x replkv.Member) bool { return !loopback(x.Addr) })
 	if s, _ := m.secret(); !listed && (addr != "" || (local && s.text == "")) { // secure reports the error
 		return "", list, nil
 	}

@@ -37,11 +37,8 @@ No flag takes the secret itself, because other users can see a process's argumen
 				return a.writeStream(cmd.Context(), name, writing([]byte(text+"\n")))
 			case name != "-":
 				return writeSecret(name, text)
-			case a.json:
-				return a.printJSON(map[string]string{"secret": text})
 			default:
-				_, err := fmt.Fprintln(a.out, text)
-				return err
+				return a.printResult(map[string]string{"secret": text}, text)
 			}
 		},
 	}
@@ -117,9 +114,4 @@ func secretFileError(name string, err error) error {
 		return badUsage("--secret-file: no such file; the flag takes the name of a file, and %s takes the secret itself", secretVariable)
 	}
 	return badUsage("--secret-file: %v", err)
-}
-
-// secretServeLine is like serveLine, for a cluster with a secret.
-func secretServeLine(id, addr, more string) string {
-	return "replkv serve" + flagWords("id", id) + flagWords("addr", addr) + more + " --secret-file ..."
 }

@@ -35,7 +35,7 @@ func (s *survey) report() *report { return &report{s.Report()} }
 // refused.
 func (s *survey) errNoLeader(text string) error {
 	if r := s.report(); r.Refused {
-		return cannotConnect{r.Summary, kv.ErrNoLeader}
+		return cannotConnect{reworded{r.Summary, kv.ErrNoLeader}}
 	}
 	return fmt.Errorf("%w: %s", kv.ErrNoLeader, text)
 }

@@ -26,10 +26,6 @@ be running, including the non-voters.`,
 		if err := db.Upgrade(ctx); err != nil {
 			return err
 		}
-		if a.json {
-			return a.printJSON(map[string]uint32{"format": res.GetNewestFormat()})
-		}
-		_, err = fmt.Fprintf(a.out, "the cluster has format %d\n", res.GetNewestFormat())
-		return err
+		return a.printResult(map[string]uint32{"format": res.GetNewestFormat()}, fmt.Sprintf("the cluster has format %d", res.GetNewestFormat()))
 	})
 }

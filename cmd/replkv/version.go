@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"runtime"
 
@@ -21,11 +20,8 @@ func (a *app) addVersion(root *cobra.Command) {
 		Args:    cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
 			platform := runtime.GOOS + "/" + runtime.GOARCH
-			if a.json {
-				return json.NewEncoder(a.out).Encode(map[string]string{"version": root.Version, "go": runtime.Version(), "platform": platform})
-			}
-			_, err := fmt.Fprintf(a.out, "replkv version %s (%s, %s)\n", root.Version, runtime.Version(), platform)
-			return err
+			report := map[string]string{"version": root.Version, "go": runtime.Version(), "platform": platform}
+			return a.printResult(report, fmt.Sprintf("replkv version %s (%s, %s)", root.Version, runtime.Version(), platform))
 		},
 	})
 }

@@ -30,7 +30,7 @@ func (m *member) bindWeb(at webAddr, cfg *replkv.Config) (net.Listener, error) {
 		return nil, badUsage("with certificates, --http needs --client-ca, the authority of its callers")
 	case at.https:
 		return nil, badUsage("the scheme of --http asks for TLS: give %s", giveSecret)
-	case !loopback(hostOf(at.addr)):
+	case !loopback(at.addr):
 		return nil, badUsage("--http can be reached from other hosts: give %s, or use an address such as 127.0.0.1:8080", giveSecret)
 	}
 	l, err := m.listenOn(at.addr, cfg, true)
