@@ -32,7 +32,7 @@ func Add(ctx context.Context, s KV, key string, delta int64, opts ...SetOption) 
 	}
 	o := setOptions(opts)
 	if err := o.ValidateAdd(); err != nil {
-		return 0, &Error{Op: "Add", Outcome: OutcomeNotDone, Err: err}
+		return 0, notDone("Add", err)
 	}
 	op := AddOp(key, delta)
 	op.Lease, op.TTL = o.Lease, o.TTL

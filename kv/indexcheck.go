@@ -264,7 +264,7 @@ func (c *indexCheck[T]) value(x boundIndex[T], record Item, value string) error 
 		row, err = c.availableRow(c.tx, x, record.Key, value)
 	}
 	p := IndexProblem{Index: x.Name, Key: record.Key, Err: err}
-	_, p.unrepaired = errors.AsType[*UniqueError](err)
+	p.unrepaired = isDuplicate(err)
 	switch {
 	case p.unrepaired:
 	case err != nil:

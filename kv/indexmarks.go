@@ -173,7 +173,7 @@ func (t IndexedTable[T]) catchUp(tx *Tx, x boundIndex[T], record string) (proble
 		}
 		wanted, err = t.neededRows(tx, []boundIndex[T]{x}, record, e.Value)
 	}
-	if _, duplicate := errors.AsType[*UniqueError](err); duplicate {
+	if isDuplicate(err) {
 		return err, nil
 	}
 	var obsolete []string
@@ -239,7 +239,10 @@ func worse(earlier, later error) error {
 	return earlier
 }
 
-func isDuplicate(err error) bool { return errors.As(err, new(*UniqueError)) }
+func isDuplicate(err error) bool {
+	_, is := errors.AsType[*UniqueError](err)
+	return is
+}
 
 // markedRows returns the rows within r that the marked records lack, sorted, and the keys of all
 // marks.

@@ -104,11 +104,8 @@ func entryOf(item Item, prefix, delimiter string) ListEntry {
 
 // following returns the part of r that follows an entry. more is false if there is none.
 func (r Range) following(e ListEntry, reverse bool) (rest Range, more bool) {
-	switch {
-	case reverse:
-		return r.Before(e.Key), true
-	case !e.Group:
-		return r.After(e.Key), true
+	if reverse || !e.Group {
+		return r.beyond(e.Key, reverse), true
 	}
 	r.from, more = prefixEnd(e.Key)
 	return r, more && (r.open || r.from < r.to)

@@ -162,8 +162,7 @@ func (p *pipeline[W]) run(b *bulkBatch[W], writes []*queued[W]) error {
 
 func blamesWrites(err error) bool {
 	causes := []error{ErrTooLarge, ErrInvalidArgument, ErrLeaseNotFound, ErrPermissionDenied, ErrConflict, ErrIndexNotReady}
-	_, duplicate := errors.AsType[*UniqueError](err)
-	return OutcomeOf(err) == OutcomeNotDone && !errors.Is(err, ErrNoLeader) && (duplicate || slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) }))
+	return OutcomeOf(err) == OutcomeNotDone && !errors.Is(err, ErrNoLeader) && (isDuplicate(err) || slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) }))
 }
 
 // try commits writes as one transaction, and notes their outcome.
@@ -176,7 +175,7 @@ func (p *pipeline[W]) try(writes []*queued[W]) error {
 		case p.failedBefore(writes[0].Number):
 			return errOvertaken
 		case p.ctx.Err() != nil:
-			return &Error{Outcome: OutcomeNotDone, Err: Ended(p.ctx)}
+			return notDone("", Ended(p.ctx))
 		}
 		err := p.commit(writes)
 		outcome := OutcomeOf(err)
@@ -189,11 +188,8 @@ func (p *pipeline[W]) try(writes []*queued[W]) error {
 		if outcome != OutcomeNotDone || !errors.Is(err, ErrOverloaded) || paused >= bulkPatience {
 			return err
 		}
-		select {
-		case <-time.After(pause):
-			paused += pause
-		case <-p.ctx.Done():
-		}
+		wait(p.ctx, pause)
+		paused += pause
 	}
 }
 

@@ -82,7 +82,7 @@ func (c *Compare) validate() error {
 	}
 	switch {
 	case c.Range == Key(""):
-		return fmt.Errorf("%w: the key is empty", ErrInvalidArgument)
+		return errEmptyKey
 	case c.Target < TargetVersion || c.Target > TargetUnchanged:
 		return fmt.Errorf("%w: unknown target %d", ErrInvalidArgument, c.Target)
 	case c.Is < Equal || c.Is > Greater:
@@ -186,7 +186,7 @@ func (op *Op) validate() error {
 	}
 	switch {
 	case op.Range == Key(""):
-		return fmt.Errorf("%w: the key is empty", ErrInvalidArgument)
+		return errEmptyKey
 	case row.Puts != opkind.Nothing && op.Range != Key(op.Range.from):
 		return fmt.Errorf("%w: cannot put %v, because it is not a single key", ErrInvalidArgument, op.Range)
 	case op.Limit < 0 || op.Limit > math.MaxInt32:
