@@ -21,12 +21,7 @@ func NewElection(s *Session, name string) *Election { return &Election{holder{s:
 // is already the leader; use Proclaim to change the value. It returns ErrTooLarge if the value is
 // too large.
 func (e *Election) Campaign(ctx context.Context, value []byte) (Token, error) {
-	return e.h.hold(ctx, "Campaign", func(ctx context.Context, p *place) error {
-		if err := p.enter(ctx, value); err != nil {
-			return err
-		}
-		return p.await(ctx)
-	})
+	return e.h.enterAndWait(ctx, "Campaign", value)
 }
 
 // Proclaim changes the leader's value. It returns ErrNotHeld if the session is not the leader, and

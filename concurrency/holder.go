@@ -33,6 +33,16 @@ func (h *holder) hold(ctx context.Context, op string, take func(context.Context,
 	return p.token(), nil
 }
 
+// enterAndWait is hold for a caller that enters the queue with value, and waits for its turn.
+func (h *holder) enterAndWait(ctx context.Context, op string, value []byte) (Token, error) {
+	return h.hold(ctx, op, func(ctx context.Context, p *place) error {
+		if err := p.enter(ctx, value); err != nil {
+			return err
+		}
+		return p.await(ctx)
+	})
+}
+
 func (h *holder) current() *place {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -30,12 +30,7 @@ func NewMutex(s *Session, name string) *Mutex { return &Mutex{holder{s: s, name:
 // done. If Lock fails, the lock is not held. It is safe to retry, because the session cleans up
 // after each failed attempt in the background.
 func (m *Mutex) Lock(ctx context.Context) (Token, error) {
-	return m.h.hold(ctx, "Lock", func(ctx context.Context, p *place) error {
-		if err := p.enter(ctx, nil); err != nil {
-			return err
-		}
-		return p.await(ctx)
-	})
+	return m.h.enterAndWait(ctx, "Lock", nil)
 }
 
 // TryLock is like Lock, but returns ErrLocked if another session holds the lock or is waiting for
