@@ -2,18 +2,14 @@ package service
 
 import (
 	"context"
-	"iter"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/kv"
 )
 
 // Keys is the part of the KV service that is also served over HTTP. Its writes return the status
 // that gRPC would send.
 type Keys interface {
-	Get(ctx context.Context, key string, opts ...kv.GetOption) (kv.Item, error)
-	Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) iter.Seq2[kv.Item, error]
-	Watch(ctx context.Context, r kv.Range, opts ...kv.WatchOption) iter.Seq2[kv.Change, error]
+	keyReader
 	Set(context.Context, *replkvv1.SetRequest) (*replkvv1.SetResponse, error)
 	Delete(context.Context, *replkvv1.DeleteRequest) (*replkvv1.DeleteResponse, error)
 }
