@@ -24,18 +24,9 @@ var _ kv.Lessor = (*DB)(nil)
 
 // Grant creates a lease that expires after ttl unless it is kept alive. See kv.Lessor.
 func (db *DB) Grant(ctx context.Context, ttl time.Duration, opts ...GrantOption) (LeaseID, error) {
-	var o kv.GrantOptions
-	for _, opt := range opts {
-		opt.ApplyGrant(&o)
-	}
-	id, err := o.ID, kv.ValidateLeaseTTL(ttl)
-	if id == 0 {
-		id = verbs.DrawLeaseID()
-	}
 	recreate, recreates := leasemove.RecreateIn(opts)
-	if err == nil {
-		err = cmp.Or(id.Validate(), recreate.Validate(ttl))
-	}
+	id, err := verbs.GrantID(ttl, opts)
+	err = cmp.Or(err, recreate.Validate(ttl))
 	if err != nil {
 		return 0, db.calls.Wrap("Grant", OutcomeNotDone, err)
 	}

@@ -20,18 +20,9 @@ import (
 // Grant creates a lease that expires after ttl unless it is kept alive. Like Set, it takes effect
 // at most once. See kv.Lessor.
 func (c *Client) Grant(ctx context.Context, ttl time.Duration, opts ...kv.GrantOption) (kv.LeaseID, error) {
-	var o kv.GrantOptions
-	for _, opt := range opts {
-		opt.ApplyGrant(&o)
-	}
-	id, err := o.ID, kv.ValidateLeaseTTL(ttl)
-	if err == nil && id == 0 {
-		id = verbs.DrawLeaseID()
-	}
 	recreate, recreates := leasemove.RecreateIn(opts)
-	if err == nil {
-		err = cmp.Or(id.Validate(), recreate.Validate(ttl))
-	}
+	id, err := verbs.GrantID(ttl, opts)
+	err = cmp.Or(err, recreate.Validate(ttl))
 	if err != nil {
 		return 0, refused("Grant", err)
 	}

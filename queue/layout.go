@@ -174,9 +174,12 @@ func (p position) moveTo(key string, h history) kv.Txn {
 	return with(move, replaceMark(p.markKey(), p.rev, setWaitingMark(key)))
 }
 
+// removeBare returns a transaction that deletes the job, but leaves its mark.
+func (p position) removeBare() kv.Txn { return p.leave(kv.DeleteOp(kv.Key(valueKeys + p.id))) }
+
 // remove returns a transaction that deletes the job.
 func (p position) remove() kv.Txn {
-	remove := p.leave(kv.DeleteOp(kv.Key(valueKeys + p.id)))
+	remove := p.removeBare()
 	if isUnique(p.id) {
 		return with(remove, replaceMark(p.markKey(), p.rev))
 	}

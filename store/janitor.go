@@ -9,6 +9,7 @@ import (
 	"time"
 	"weak"
 
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/index"
 )
@@ -116,16 +117,9 @@ func (j *janitor) catchUp() {
 
 // look makes the janitor check for work.
 func (j *janitor) look() {
-	wake(j.wakeRows)
+	wait.Wake(j.wakeRows)
 	if j.s.State().Compacted > j.s.Swept() {
-		wake(j.wakeHistory)
-	}
-}
-
-func wake(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
+		wait.Wake(j.wakeHistory)
 	}
 }
 

@@ -1,9 +1,11 @@
 package verbs
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/binary"
 	"math"
+	"time"
 
 	"github.com/replkv/replkv/kv"
 )
@@ -18,4 +20,14 @@ func DrawLeaseID() kv.LeaseID {
 	var b [8]byte
 	rand.Read(b[:])
 	return kv.LeaseID(binary.BigEndian.Uint64(b[:])&math.MaxInt64 | DrawnBit)
+}
+
+// GrantID checks the arguments of a Grant, and returns the ID that they name, or a random one.
+func GrantID(ttl time.Duration, opts []kv.GrantOption) (kv.LeaseID, error) {
+	var o kv.GrantOptions
+	for _, opt := range opts {
+		opt.ApplyGrant(&o)
+	}
+	id := cmp.Or(o.ID, DrawLeaseID())
+	return id, cmp.Or(kv.ValidateLeaseTTL(ttl), id.Validate())
 }

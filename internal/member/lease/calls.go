@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -76,10 +77,7 @@ func (c *Calls) add(p *call) error {
 		return fmt.Errorf("%w: %d lease calls are waiting, which is the limit", kv.ErrOverloaded, len(c.queue))
 	}
 	c.queue = append(c.queue, p)
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
+	wait.Wake(c.wake)
 	return nil
 }
 

@@ -222,10 +222,7 @@ func (w *Writer) signalLocked() {
 	if len(w.queue) == 0 && w.session != command.NoSession {
 		return
 	}
-	select {
-	case w.wake <- struct{}{}:
-	default:
-	}
+	wait.Wake(w.wake)
 }
 
 // leave is called when p's caller gives up. If p has not been put into a batch yet, the outcome is

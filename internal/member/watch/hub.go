@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )
@@ -103,10 +104,7 @@ func (h *Hub) Published() {
 }
 
 func (h *Hub) nudge() {
-	select {
-	case h.wake <- struct{}{}:
-	default:
-	}
+	wait.Wake(h.wake)
 }
 
 // Watchers returns the number of watchers.

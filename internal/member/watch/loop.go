@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -75,10 +76,7 @@ func (l *Loop) list(w *Watcher) {
 	}
 	w.listed = true
 	l.todo = append(l.todo, w)
-	select {
-	case l.ready <- struct{}{}:
-	default:
-	}
+	wait.Wake(l.ready)
 }
 
 // take removes and returns all watchers in todo.
