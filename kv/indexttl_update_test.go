@@ -141,6 +141,39 @@ func TestRunReplacesLeaseThatHasEnded(t *testing.T) {
 	})
 }
 
+func TestUpdateWithEndedLeaseOfCallerEnds(t *testing.T) {
+	onBothWithDB(t, func(t *testing.T, db *replkv.DB, s kv.KV) {
+		runs := 0
+		_, err := s.Update(t.Context(), func(tx *kv.Tx) error {
+			if runs++; runs > 4 {
+				return errors.New("the Update goes on for ever")
+			}
+			return errors.Join(errOnly(tx.Count(kv.All())), users(s, byAge).In(tx).Set("ann", user{}, kv.TTL(time.Hour)), tx.Set("k", nil, kv.WithLease(7)))
+		})
+		if !errors.Is(err, kv.ErrLeaseNotFound) {
+			t.Errorf("Update = %v, want ErrLeaseNotFound", err)
+		}
+		wantLeases(t, db, 0)
+	})
+}
+
+func TestLaterRunGetsItsShorterTTL(t *testing.T) {
+	onBothWithDB(t, func(t *testing.T, db *replkv.DB, s kv.KV) {
+		first := true
+		must(t, errOnly(s.Update(t.Context(), func(tx *kv.Tx) error {
+			ttl := 5 * time.Second
+			if first {
+				first = false
+				ttl = 12 * time.Second
+				time.Sleep(8 * time.Second)
+			}
+			return errors.Join(errOnly(tx.Count(kv.All())), users(s, byAge).In(tx).Set("ann", user{}, kv.TTL(ttl)))
+		})))
+		time.Sleep(7 * time.Second)
+		wantLeases(t, db, 0)
+	})
+}
+
 func TestUpdateReleasesLeasesTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := replkvtest.NewCluster(t, 3)

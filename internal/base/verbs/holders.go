@@ -15,33 +15,36 @@ import (
 type holder struct {
 	kind    string // "" once it must not be lent again
 	ttl     time.Duration
+	end     time.Time
 	item    kv.Item
 	release func()
 	run     kv.Snapshot // of the latest run that has borrowed it
-	reused  bool
 }
 
 // holders belong to one Update.
 type holders struct {
-	began time.Time
-	all   []*holder
+	all     []*holder
+	retired bool
 }
+
+// endSlack is by how much the ends that two runs calculate from one deadline may differ.
+const endSlack = 100 * time.Millisecond
 
 // LendHolder returns a holder of this kind that the run has not borrowed yet. If earlier runs have left
 // none, it calls create with the Update's store. The run must delete the holder's key. create also
 // returns a function that releases the holder, even after an error. Update calls that function unless it
 // knows that such a run has committed.
 //
-// The holder's TTL may be longer than ttl by as much as the Update has taken. So runs that calculate
+// The holder's TTL may be longer than ttl, if no more than ttl is left of it. So runs that calculate
 // their TTL from one deadline share a holder.
 func (o owned) LendHolder(kind string, ttl time.Duration, create func(kv.KV) (kv.Item, func(), error)) (kv.Item, error) {
 	for _, h := range o.holders.all {
-		if h.kind == kind && h.run != o.Snapshot && h.ttl >= ttl && h.ttl-ttl <= time.Since(o.holders.began) {
+		if h.kind == kind && h.run != o.Snapshot && h.ttl >= ttl && time.Until(h.end) <= ttl+endSlack {
 			h.run = o.Snapshot
-			h.reused = true
 			return h.item, nil
 		}
 	}
+	end := time.Now().Add(ttl)
 	item, release, err := create(o.owner)
 	if err != nil {
 		release()
@@ -50,6 +53,7 @@ func (o owned) LendHolder(kind string, ttl time.Duration, create func(kv.KV) (kv
 	o.holders.all = append(o.holders.all, &holder{
 		kind:    kind,
 		ttl:     ttl,
+		end:     end,
 		item:    item,
 		release: release,
 		run:     o.Snapshot,
@@ -57,16 +61,17 @@ func (o owned) LendHolder(kind string, ttl time.Duration, create func(kv.KV) (kv
 	return item, nil
 }
 
-// retire stops lending the holders that a later run has borrowed, because their leases may have ended
-// since. It reports whether there were any.
-func (hs *holders) retire() (some bool) {
-	for _, h := range hs.all {
-		if h.reused && h.kind != "" {
-			h.kind = ""
-			some = true
-		}
+// retire stops lending the holders, because their leases may have ended. It reports whether another run
+// may help. That is so only once, because the lease that has ended may be the caller's own.
+func (hs *holders) retire() bool {
+	if hs.retired {
+		return false
 	}
-	return some
+	for _, h := range hs.all {
+		h.kind = ""
+		hs.retired = true
+	}
+	return hs.retired
 }
 
 // release releases the holders that the run with the snapshot committed has not borrowed. It does so
