@@ -129,6 +129,12 @@ func (q Queue[T]) handOver(ctx context.Context, id string, rev kv.Revision) (kv.
 	}
 	waiting := past(kv.Prefix(line(id)), line(id)+heldPlace)
 	next, err := q.nextInLine(ctx, waiting, rev)
+	if next.id == id { // a copy has brought back the job's own place
+		if _, err := q.keys().Txn(ctx, next.leave()); err != nil {
+			return kv.Txn{}, err
+		}
+		return q.handOver(ctx, id, rev)
+	}
 	if next.rev == 0 {
 		txn.If = append(txn.If, noKeys(waiting))
 		return txn, err
@@ -172,7 +178,7 @@ func (q Queue[T]) finishGrouped(ctx context.Context, p position) error {
 	if kv.OutcomeOf(err) != kv.OutcomeDone {
 		return err
 	}
-	if lastSucceeded(res) {
+	if step.Then != nil && lastSucceeded(res) {
 		return nil
 	}
 	return q.passOn(ctx, p.id)

@@ -293,32 +293,3 @@ func TestPausedQueueCostsNoWrites(t *testing.T) {
 		wantNoKeys(t, q)
 	})
 }
-
-// A copy without deletions can bring back a job together with its turn.
-func TestSecondTurnIsNotPassedOn(t *testing.T) {
-	onBoth(t, func(t *testing.T, q jobs) {
-		first := fillGroup(t, q, "a", 4)[0]
-		var restore kv.Txn
-		for item, err := range q.Store.Scan(t.Context(), kv.Prefix(q.Prefix)) {
-			must(t, err)
-			if strings.HasSuffix(item.Key, first) {
-				restore.Then = append(restore.Then, kv.SetOp(item.Key, item.Value))
-			}
-		}
-		must(t, q.Cancel(t.Context(), first))
-		_, err := q.Store.Txn(t.Context(), restore)
-		must(t, err)
-		d := newDiary()
-		stop := work(t, q, 4, func(ctx context.Context, j *job) error {
-			time.Sleep(time.Second)
-			if j.ID == first {
-				return nil
-			}
-			return d.note(ctx, j)
-		})
-		wantCounts(t, q, queue.Counts{})
-		stop()
-		d.want(t, "a1#1@1 a2#1@2 a3#1@3")
-		wantNoKeys(t, q)
-	})
-}

@@ -116,6 +116,10 @@ func (w *worker[T]) idle(ctx context.Context, pending kv.Range, rev kv.Revision)
 		}
 		select {
 		case <-time.After(wait):
+		case <-w.rewritten:
+			// A copy may have brought back jobs that this worker once ran. No other worker would take them.
+			// The claim fails because of the key's new version, and claimFailed starts them.
+			return nil, w.claim(nil)
 		case c, ok := <-changes:
 			if !ok || c.err != nil {
 				return nil, c.err

@@ -71,6 +71,7 @@ func (w *worker[T]) awaitDeparture(ctx context.Context, alive map[string]bool, r
 				return nil
 			}
 			if e.Item.Key == workerKeys+w.name {
+				wait.Wake(w.rewritten)
 				if err := w.noticeAbort(ctx, change.Revision); err != nil {
 					return err
 				}

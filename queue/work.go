@@ -67,6 +67,7 @@ func (q Queue[T]) Work(ctx context.Context, n int, do func(ctx context.Context, 
 	}
 	c := &crew[T]{q: q, keys: q.keys(), do: do, slots: n, running: map[attemptID]*slot{}, freed: make(chan struct{}, 1)}
 	c.repairs = make(chan struct{}, 1)
+	c.rewritten = make(chan struct{}, 1)
 	c.repairTick = time.Tick(maxIdle)
 	wait.Wake(c.repairs)
 	var quit context.CancelCauseFunc
@@ -119,6 +120,7 @@ type crew[T any] struct {
 	panics, deadLetters limitedLog
 	sweeper             sweeper
 	repairs             chan struct{} // wakes repair
+	rewritten           chan struct{} // signals that the worker's key has been written
 	repairTick          <-chan time.Time
 
 	freed   chan struct{} // signals that running has shrunk

@@ -99,7 +99,7 @@ func TestCopiedGroupKeepsItsOrder(t *testing.T) {
 	t.Parallel()
 	s, q := serveQueue(t)
 	want := []string{"first", "quick", "slow"}
-	addToGroup(t, q, "a", "first")
+	first := addToGroup(t, q, "a", "first")
 	rev, err := q.Store.Update(t.Context(), func(tx *kv.Tx) error { // its key comes before that of quick
 		addToGroup(t, q, "other", "")
 		addToGroup(t, q, "a", "quick")
@@ -140,4 +140,12 @@ func TestCopiedGroupKeepsItsOrder(t *testing.T) {
 
 	s.run(0, "import hooks.jsonl")
 	wantOrder("import")
+
+	tooLong := fmt.Sprintf(`{"key": "hooks/turns/%s", "value": ""}`+"\n"+`{"key": %q, "value": ""}`, first, strings.Repeat("k", 100_000))
+	if err := os.WriteFile(filepath.Join(s.dir, "bad.jsonl"), []byte(tooLong), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if out, code := s.try("import bad.jsonl"); code == 0 || !strings.Contains(out, "except for keys of a queue's groups") {
+		t.Errorf("an import that has left out a turn exits with %d, and says %.300s", code, out)
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"iter"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/replkv/replkv/cmd/replkv/internal/marking"
@@ -59,6 +60,8 @@ type Loader struct {
 	Progress func(Counts) // called after each page of records; may be nil
 	// DryRun, if it is set, receives each "put" and "delete" in place of the cluster, which is only read.
 	DryRun func(event, key string)
+
+	hasTurns atomic.Bool // keepGroups has held back a record
 
 	counts Counts
 	store  *marking.Store // DB, for the writes
@@ -123,10 +126,12 @@ func (l *Loader) Load(ctx context.Context, records iter.Seq2[Record, error]) err
 	reading, cancel := context.WithCancel(ctx)
 	defer cancel()
 	pages := make(chan page)
-	go readPages(reading, keepGroups(records), pages)
+	go readPages(reading, l.keepGroups(records), pages)
 	started := false
 	for p := range pages {
-		if err := l.write(ctx, p.records); err != nil {
+		if err := l.write(ctx, p.records); err != nil && l.hasTurns.Load() {
+			return fmt.Errorf("%w, except for keys of a queue's groups, so repeat the whole command", err)
+		} else if err != nil {
 			return err
 		}
 		if p.err != nil {

@@ -18,7 +18,7 @@ const newInLine = `{"attempts":0,"since":`
 //     revision as a field.
 //   - A worker takes a turn whose job has yet to arrive for one that was left behind, and deletes it.
 //     So the turns come last.
-func keepGroups(records iter.Seq2[Record, error]) iter.Seq2[Record, error] {
+func (l *Loader) keepGroups(records iter.Seq2[Record, error]) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		var turns []Record
 		var last error
@@ -32,6 +32,7 @@ func keepGroups(records iter.Seq2[Record, error]) iter.Seq2[Record, error] {
 			}
 			if kind == inventory.TurnKeys {
 				turns = append(turns, r)
+				l.hasTurns.Store(true)
 			} else if !yield(r, nil) {
 				return
 			}
