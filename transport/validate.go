@@ -40,11 +40,19 @@ func validHeader(id Identity, h *pb.RPCHeader) error {
 	return nil
 }
 
-func validTerm(term uint64) error {
-	if term == 0 {
+// termRequest is a request of raft that has a term.
+type termRequest interface {
+	GetRpcHeader() *pb.RPCHeader
+	GetTerm() uint64
+}
+
+// validRequest checks a request's header and its term.
+func validRequest(id Identity, m termRequest) error {
+	err := validHeader(id, m.GetRpcHeader())
+	if err == nil && m.GetTerm() == 0 {
 		return invalid("term 0")
 	}
-	return nil
+	return err
 }
 
 // These constants limit how far the term in a message may be ahead of this member's own term. Every
@@ -126,10 +134,7 @@ func (t *Transport) asVoter(h *raft.RPCHeader) {
 }
 
 func (t *Transport) validVote(id Identity, m *pb.RequestVoteRequest) (*raft.RequestVoteRequest, error) {
-	if err := validHeader(id, m.GetRpcHeader()); err != nil {
-		return nil, err
-	}
-	if err := validTerm(m.GetTerm()); err != nil {
+	if err := validRequest(id, m); err != nil {
 		return nil, err
 	}
 	if len(m.GetCandidate()) > maxNameBytes {
@@ -144,10 +149,7 @@ func (t *Transport) validVote(id Identity, m *pb.RequestVoteRequest) (*raft.Requ
 }
 
 func (t *Transport) validPreVote(id Identity, m *pb.RequestPreVoteRequest) (*raft.RequestPreVoteRequest, error) {
-	if err := validHeader(id, m.GetRpcHeader()); err != nil {
-		return nil, err
-	}
-	if err := validTerm(m.GetTerm()); err != nil {
+	if err := validRequest(id, m); err != nil {
 		return nil, err
 	}
 	if m.GetLastLogTerm() > m.GetTerm() {
@@ -173,10 +175,7 @@ func validTimeoutNow(id Identity, m *pb.TimeoutNowRequest) (*raft.TimeoutNowRequ
 // validAppend checks an AppendEntries request. Its entries must follow PrevLogEntry without a gap,
 // and their terms must neither decrease nor exceed the leader's term.
 func validAppend(id Identity, m *pb.AppendEntriesRequest) (*raft.AppendEntriesRequest, error) {
-	if err := validHeader(id, m.GetRpcHeader()); err != nil {
-		return nil, err
-	}
-	if err := validTerm(m.GetTerm()); err != nil {
+	if err := validRequest(id, m); err != nil {
 		return nil, err
 	}
 	switch {
@@ -218,10 +217,7 @@ func validLog(l *pb.Log) error {
 }
 
 func validSnapshot(id Identity, m *pb.InstallSnapshotRequest) (*raft.InstallSnapshotRequest, error) {
-	if err := validHeader(id, m.GetRpcHeader()); err != nil {
-		return nil, err
-	}
-	if err := validTerm(m.GetTerm()); err != nil {
+	if err := validRequest(id, m); err != nil {
 		return nil, err
 	}
 	switch {

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // bufferBytes limits how much data is buffered in each direction of a connection.
@@ -82,15 +84,8 @@ func (k *link) set(p path, s pathState) {
 
 func (k *link) wakeLocked() {
 	for i := range k.halves {
-		token(k.halves[i].readable)
-		token(k.halves[i].writable)
-	}
-}
-
-func token(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
+		wait.Wake(k.halves[i].readable)
+		wait.Wake(k.halves[i].writable)
 	}
 }
 
@@ -194,19 +189,19 @@ func (c *conn) read(b []byte) (int, error) {
 		if err := c.ended(c.readDeadline); err != nil {
 			return 0, err
 		}
-		n, wait, err := c.tryRead(b)
+		n, delay, err := c.tryRead(b)
 		if n > 0 || err != nil || len(b) == 0 {
 			return n, err
 		}
-		if err := c.wait(h.readable, wait, c.readDeadline); err != nil {
+		if err := c.wait(h.readable, delay, c.readDeadline); err != nil {
 			return 0, err
 		}
 	}
 }
 
-// tryRead reads the data that has arrived. If wait is positive, more data will arrive after that
+// tryRead reads the data that has arrived. If delay is positive, more data will arrive after that
 // time.
-func (c *conn) tryRead(b []byte) (n int, wait time.Duration, err error) {
+func (c *conn) tryRead(b []byte) (n int, delay time.Duration, err error) {
 	c.link.mu.Lock()
 	defer c.link.mu.Unlock()
 	h := c.in()
@@ -224,7 +219,7 @@ func (c *conn) tryRead(b []byte) (n int, wait time.Duration, err error) {
 				now = time.Now()
 			}
 			if d := s.due.Sub(now); d > 0 {
-				wait = d
+				delay = d
 				break
 			}
 		}
@@ -237,11 +232,11 @@ func (c *conn) tryRead(b []byte) (n int, wait time.Duration, err error) {
 	}
 	if n > 0 {
 		h.bytes -= n
-		token(h.writable)
+		wait.Wake(h.writable)
 	} else if h.ended && len(h.segments) == 0 && len(b) > 0 {
 		err = io.EOF
 	}
-	return n, wait, err
+	return n, delay, err
 }
 
 func (c *conn) write(b []byte) (n int, err error) {
@@ -249,41 +244,41 @@ func (c *conn) write(b []byte) (n int, err error) {
 		if err := c.ended(c.writeDeadline); err != nil {
 			return n, err
 		}
-		m, wait, err := c.tryWrite(b[n:])
+		m, delay, err := c.tryWrite(b[n:])
 		if n += m; n == len(b) || err != nil {
 			return n, err
 		}
-		if err := c.wait(c.out().writable, wait, c.writeDeadline); err != nil {
+		if err := c.wait(c.out().writable, delay, c.writeDeadline); err != nil {
 			return n, err
 		}
 	}
 }
 
-// tryWrite queues as much of b as there is room for. If wait is positive, the caller should try
+// tryWrite queues as much of b as there is room for. If delay is positive, the caller should try
 // again after that time.
 //
 // If the other end has closed, writes do not fail until all data sent to this end has arrived. TCP
 // never fails a write while the reader on the same connection is still waiting for data. If this
 // network did, gRPC would retry in a busy loop while waiting for its reader, and the fake clock
 // would never advance.
-func (c *conn) tryWrite(b []byte) (n int, wait time.Duration, err error) {
+func (c *conn) tryWrite(b []byte) (n int, delay time.Duration, err error) {
 	c.link.mu.Lock()
 	defer c.link.mu.Unlock()
 	h, back := c.out(), c.in()
 	if gone := back.ended || back.failed != nil; gone && !h.cut && !back.heldLocked() {
-		if wait = back.underWayLocked(); wait == 0 {
+		if delay = back.underWayLocked(); delay == 0 {
 			return 0, 0, syscall.EPIPE
 		}
 	}
 	if n = min(len(b), bufferBytes-h.bytes); n == 0 {
-		return 0, wait, nil
+		return 0, delay, nil
 	}
 	s := segment{data: append([]byte(nil), b[:n]...)}
 	s.due = h.dueLocked(n)
 	h.segments = append(h.segments, s)
 	h.bytes += n
-	token(h.readable)
-	return n, wait, nil
+	wait.Wake(h.readable)
+	return n, delay, nil
 }
 
 func (h *half) losesLocked(s segment) bool { return h.mtu > 0 && len(s.data) > h.mtu }

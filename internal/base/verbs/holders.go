@@ -13,7 +13,7 @@ import (
 
 // holder is a temporary key that an Update has created.
 type holder struct {
-	kind    string // "" once it must not be lent again
+	kind    string
 	ttl     time.Duration
 	end     time.Time
 	item    kv.Item
@@ -24,7 +24,7 @@ type holder struct {
 // holders belong to one Update.
 type holders struct {
 	all     []*holder
-	retired bool
+	retired int // the first ones, which are not lent again
 }
 
 // endSlack is by how much the ends that two runs calculate from one deadline may differ.
@@ -38,7 +38,7 @@ const endSlack = 100 * time.Millisecond
 // The holder's TTL may be longer than ttl, if no more than ttl is left of it. So runs that calculate
 // their TTL from one deadline share a holder.
 func (o owned) LendHolder(kind string, ttl time.Duration, create func(kv.KV) (kv.Item, func(), error)) (kv.Item, error) {
-	for _, h := range o.holders.all {
+	for _, h := range o.holders.all[o.holders.retired:] {
 		if h.kind == kind && h.run != o.Snapshot && h.ttl >= ttl && time.Until(h.end) <= ttl+endSlack {
 			h.run = o.Snapshot
 			return h.item, nil
@@ -64,14 +64,11 @@ func (o owned) LendHolder(kind string, ttl time.Duration, create func(kv.KV) (kv
 // retire stops lending the holders, because their leases may have ended. It reports whether another run
 // may help. That is so only once, because the lease that has ended may be the caller's own.
 func (hs *holders) retire() bool {
-	if hs.retired {
+	if hs.retired > 0 {
 		return false
 	}
-	for _, h := range hs.all {
-		h.kind = ""
-		hs.retired = true
-	}
-	return hs.retired
+	hs.retired = len(hs.all)
+	return hs.retired > 0
 }
 
 // release releases the holders that the run with the snapshot committed has not borrowed. It does so
