@@ -89,7 +89,7 @@ func (w *worker[T]) claim(jobs []position) error {
 	if errors.Is(err, kv.ErrQuota) || (errors.Is(err, kv.ErrTooLarge) && len(jobs) == 1) {
 		res, err = w.keys.Txn(ctx, w.claimTxn(jobs, claimed, true))
 	}
-	if err == nil && !res.Succeeded {
+	if !res.Succeeded && (err == nil || len(jobs) == 0) { // no job was claimed
 		w.retry(w.intake, w.q.awaitResume)
 	}
 	if err != nil || !res.Succeeded || len(res.Results) != len(txn.Then) {
@@ -211,10 +211,10 @@ func (w *worker[T]) fence(ctx context.Context) error {
 	host, _ := os.Hostname() // the process ID alone still helps
 	set := kv.SetOp(workerKeys+w.name, fmt.Append(nil, host, ":", os.Getpid()))
 	set.Lease = w.lease
-	txn := kv.Txn{If: []kv.Compare{w.unfenced()}, Then: []kv.Op{set}}
 	var refused error
 	err := w.retry(ctx, func(ctx context.Context) error {
 		began := time.Now()
+		txn := kv.Txn{If: []kv.Compare{w.unfenced()}, Then: []kv.Op{set}}
 		if err := w.commit(ctx, txn); errors.Is(err, kv.ErrQuota) { // the next worker goes without a lease
 			refused = err
 			return w.pause(w.intake, err)
@@ -229,10 +229,10 @@ func (w *worker[T]) fence(ctx context.Context) error {
 		}
 		item := items[workerKeys+w.name]
 		w.version, w.seen = item.Version, item.ModRevision
-		if w.version == 0 { // the lease has ended, unless the key was deleted
-			txn.If = []kv.Compare{w.unfenced()}
+		if w.version == 0 { // the next try creates the key again, or finds that the lease has ended
+			return kv.ErrNotFound
 		}
-		return err
+		return nil
 	})
 	return cmp.Or(err, refused)
 }

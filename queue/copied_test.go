@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -106,5 +107,49 @@ func TestWorkerTakesUpItsRestoredJob(t *testing.T) {
 		}
 		must(t, q.Resume(t.Context()))
 		wantAll()
+	})
+}
+
+// A copy with deletions removes the key of a worker that has begun since.
+func TestWorkerCreatesItsKeyAgain(t *testing.T) {
+	onBoth(t, func(t *testing.T, q jobs) {
+		do, begun := hang()
+		work(t, q, 1, do)
+		time.Sleep(time.Second)
+		_, err := q.Store.DeleteRange(t.Context(), kv.Prefix(q.Prefix))
+		must(t, err)
+		id := enqueue(t, q, "")
+		a := <-begun
+		must(t, q.Abort(t.Context(), id))
+		wantLost(t, a.ctx)
+	})
+}
+
+// A worker that passes a dead letter's turn on must not take the place from Retry for a copied one.
+func TestRetryDuringHandOver(t *testing.T) {
+	onBoth(t, func(t *testing.T, q jobs) {
+		q.OnFailure = func(queue.Failure) {}
+		id := fillGroup(t, q, "a", 2)[0]
+		var retried atomic.Bool
+		worker := q
+		worker.Store = &watched{
+			Store: q.Store,
+			read: func(key string) error {
+				if strings.Contains(key, "~G0") && !retried.Swap(true) {
+					return q.Retry(t.Context(), id)
+				}
+				return nil
+			},
+		}
+		d := newDiary()
+		work(t, worker, 1, func(ctx context.Context, j *job) error {
+			d.note(ctx, j)
+			if !retried.Load() {
+				return queue.ErrPermanent
+			}
+			return nil
+		})
+		wantCounts(t, q, queue.Counts{})
+		d.want(t, "a0#1@0 a1#1@0 a0#1@0")
 	})
 }

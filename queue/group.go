@@ -129,8 +129,9 @@ func (q Queue[T]) handOver(ctx context.Context, id string, rev kv.Revision) (kv.
 	}
 	waiting := past(kv.Prefix(line(id)), line(id)+heldPlace)
 	next, err := q.nextInLine(ctx, waiting, rev)
-	if next.id == id { // a copy has brought back the job's own place
-		if _, err := q.keys().Txn(ctx, next.leave()); err != nil {
+	if next.id == id { // if the job still has the turn, a copy has brought its place back; otherwise it was retried
+		txn.Then = []kv.Op{kv.TxnOp(next.leave())}
+		if _, err := q.keys().Txn(ctx, txn); err != nil {
 			return kv.Txn{}, err
 		}
 		return q.handOver(ctx, id, rev)

@@ -33,8 +33,11 @@ func (w *worker[T]) rescue(ctx context.Context, truce time.Time) error {
 		alive[item.Key[len(workerKeys):]] = true
 	}
 	w.seat.Store(seatOf(w.name, alive))
-	if w.departed && w.seat.Load().index == 0 { // one worker is enough
-		wait.Wake(w.repairs)
+	if w.departed {
+		wait.Wake(w.rewritten)        // no watch has covered this worker's key since then
+		if w.seat.Load().index == 0 { // one worker is enough
+			wait.Wake(w.repairs)
+		}
 	}
 	w.departed = false
 	if time.Now().Before(truce) {

@@ -120,7 +120,7 @@ type crew[T any] struct {
 	panics, deadLetters limitedLog
 	sweeper             sweeper
 	repairs             chan struct{} // wakes repair
-	rewritten           chan struct{} // signals that the worker's key has been written
+	rewritten           chan struct{} // signals that the worker's key may have been written
 	repairTick          <-chan time.Time
 
 	freed   chan struct{} // signals that running has shrunk
