@@ -110,6 +110,9 @@ var purge = operation{name: "Purge",
 	}}
 
 // work gets through a backlog, and stops although jobs keep arriving.
-var work = operation{name: "Work Counts BacklogAge", history: true,
+var work = operation{name: "Work Counts BacklogAge GroupBacklogAge RunningAge", history: true,
 	prepare: func(s *scene) { s.addJobs(10, 0) },
-	run:     func(ctx context.Context, s *scene) error { return workUntil(ctx, s.queue(s.store), 10) }}
+	run: func(ctx context.Context, s *scene) error {
+		q := s.queue(s.store)
+		return errors.Join(workUntil(ctx, q, 10), errOf(q.GroupBacklogAge(ctx)), errOf(q.RunningAge(ctx)))
+	}}

@@ -31,9 +31,11 @@ var stories = []story{
 var untried = map[string]string{
 	"one request, or a part of the traffic": "Add Delete DeleteRange Enqueue Get GetMany Grant KeepAliveOnce Leader Members Proclaim Ready " +
 		"Revision Revoke Set Status Sync TimeToLive TryAcquire TryLock Txn UniqueID Update View",
-	"runs until it is stopped":       "Every KeepAlive Observe Repeat Run Watch",
-	"works like Acquire and Release": "Campaign Close Do Lock NewSession Resign ResumeSession Unlock",
-	"changes the members":            "AcceptData AddNonvoter AddVoter Promote Remove Shutdown ShutdownWith TransferLeadership Upgrade",
+	"one or two requests":                "Pause PauseGroup Resume ResumeGroup",
+	"runs the code of Cancel or Migrate": "Abort MigrateByKey",
+	"runs until it is stopped":           "Every KeepAlive Observe Repeat Run Watch",
+	"works like Acquire and Release":     "Campaign Close Do Lock NewSession Resign ResumeSession Unlock",
+	"changes the members":                "AcceptData AddNonvoter AddVoter Promote Remove Shutdown ShutdownWith TransferLeadership Upgrade",
 	"calls no running store": "Ended ListArchive NewReadTx NewTx Recover ReinstateTimelines Restore RestoreArchive RetireTimelines " +
 		"TraceWrites VerifyArchive WriteTrace",
 }
