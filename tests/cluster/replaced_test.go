@@ -26,11 +26,12 @@ import (
 // link is one store's way to a bucket, which can be cut.
 type link struct {
 	archive.Bucket
-	cut atomic.Bool
+	cut   atomic.Bool
+	noLog atomic.Bool // only the uploads of the log fail
 }
 
 func (l *link) Put(ctx context.Context, name string, r io.Reader, size int64) error {
-	if l.cut.Load() {
+	if l.cut.Load() || l.noLog.Load() && strings.Contains(name, "/log/") {
 		return membucket.ErrFault
 	}
 	return l.Bucket.Put(ctx, name, r, size)
@@ -235,10 +236,12 @@ func TestReplacedDirectoryKeepsItsOtherWrites(t *testing.T) {
 			here := hook.WithEdges(withoutDisk(way), hook.Edges{FS: mem})
 			runOnce(t, here, "first")
 			twin := hook.WithEdges(withoutDisk(b), hook.Edges{FS: memclone.Crash(mem, vfs.CrashCloneCfg{})})
+			way.noLog.Store(true) // if the entries of this start arrived, the twin would begin a branch
 			db := openSingle(t, here)
 			way.cut.Store(true)
 			noErrors(t, errorOf(db.Set(t.Context(), "only here", nil)))
 			kill(db)
+			way.noLog.Store(false)
 			if copied { // the timeline then reaches a higher revision with other writes
 				runOnce(t, twin, "one")
 				runOnce(t, twin, "two")
