@@ -62,8 +62,16 @@ func (j *Job[T]) Finish(tx *kv.Tx) error {
 // run makes one attempt at a job that the worker has claimed, and stores the result.
 func (w *worker[T]) run(ctx context.Context, p position, s *slot) {
 	defer w.release(p)
-	job := &Job[T]{ID: p.id, Attempt: p.Attempts, LastError: p.Error, Period: periodOf(p.id),
-		store: w.q.Store, prefix: w.q.Prefix, at: p, finishing: &s.finishing}
+	job := &Job[T]{
+		ID:        p.id,
+		Attempt:   p.Attempts,
+		LastError: p.Error,
+		Period:    periodOf(p.id),
+		store:     w.q.Store,
+		prefix:    w.q.Prefix,
+		at:        p,
+		finishing: &s.finishing,
+	}
 	err := errors.New("the job's goroutine has exited")
 	defer func() {
 		interrupted := w.ctx.Err() != nil

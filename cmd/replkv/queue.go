@@ -52,13 +52,26 @@ func meantQueue(ctx context.Context, db *cluster, name string, folders ...string
 const queueNameHelp = "QUEUE may be mails for the prefix mails/, unless there is a queue with the exact prefix mails."
 
 func (a *app) queueCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "queue", Short: "List job queues and their jobs, pause them, abort jobs, and retry or discard dead letters", Example: "  replkv queue ls"}
-	cmd.AddCommand(withClient(patience, &cobra.Command{Use: "ls [PREFIX]", Short: "List the queues that have jobs, workers or pauses", Args: cobra.MaximumNArgs(1),
+	cmd := &cobra.Command{
+		Use:     "queue",
+		Short:   "List job queues and their jobs, pause them, abort jobs, and retry or discard dead letters",
+		Example: "  replkv queue ls",
+	}
+	cmd.AddCommand(withClient(patience, &cobra.Command{
+		Use:   "ls [PREFIX]",
+		Short: "List the queues that have jobs, workers or pauses",
+		Args:  cobra.MaximumNArgs(1),
 		Long: "List the queues that have jobs, workers or pauses. It reads all other keys below PREFIX to find them.\n" +
-			"It begins with the top folders, and a terminal shows the queues found so far.", Example: "  replkv queue ls tenants/a/"}, a.listQueues),
+			"It begins with the top folders, and a terminal shows the queues found so far.",
+		Example: "  replkv queue ls tenants/a/",
+	}, a.listQueues),
 		a.jobsCommand(),
-		withClient(patience, &cobra.Command{Use: "dead QUEUE", Short: "List the dead letters of a queue (jobs that have failed for good)", Args: cobra.ExactArgs(1),
-			Example: "  replkv queue dead mails/"}, a.listDead),
+		withClient(patience, &cobra.Command{
+			Use:     "dead QUEUE",
+			Short:   "List the dead letters of a queue (jobs that have failed for good)",
+			Args:    cobra.ExactArgs(1),
+			Example: "  replkv queue dead mails/",
+		}, a.listDead),
 		a.deadCommand("retry", "Put dead letters back into their queue", rawQueue.Retry),
 		a.deadCommand("discard", "Delete dead letters", rawQueue.Discard),
 		a.abortCommand(),

@@ -23,7 +23,8 @@ func (l *Loader) keepGroups(records iter.Seq2[Record, error]) iter.Seq2[Record, 
 		var turns []Record
 		var last error
 		for r, err := range records {
-			if last = err; err != nil {
+			if err != nil {
+				last = err
 				break
 			}
 			_, kind := inventory.SplitQueueKey(r.Key)
