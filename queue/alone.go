@@ -2,6 +2,7 @@ package queue
 
 import (
 	"context"
+	"slices"
 	"time"
 )
 
@@ -44,7 +45,8 @@ func patience(waits int) time.Duration { return 30 * time.Second << min(max(wait
 func (w *worker[T]) claimAlone(p position) error {
 	age, busy := w.busyFor()
 	if !busy {
-		return w.claim([]position{p})
+		_, err := w.claim([]position{p}, false)
+		return err
 	}
 	wait, aside := patience(p.Waits), p
 	aside.key = p.nextKey(2 * wait)
@@ -53,7 +55,7 @@ func (w *worker[T]) claimAlone(p position) error {
 	aside.Blocked = false
 	res, err := w.move(w.intake, p, aside.key, aside.history)
 	if err != nil {
-		return w.pause(w.intake, err)
+		return err
 	}
 	w.seen, aside.rev = res.Revision, res.Revision
 	if !res.Succeeded || age > wait { // a job that has run for so long is unlikely to end in time
@@ -64,5 +66,14 @@ func (w *worker[T]) claimAlone(p position) error {
 	if w.awaitRoom(ctx, w.slots) == 0 {
 		return nil
 	}
-	return w.claim([]position{aside})
+	_, err = w.claim([]position{aside}, false)
+	return err
+}
+
+// beforeAlone returns the jobs up to the first one that must run alone.
+func beforeAlone(jobs []position) []position {
+	if i := slices.IndexFunc(jobs, func(p position) bool { return p.Alone }); i >= 0 {
+		return jobs[:i]
+	}
+	return jobs
 }

@@ -6,102 +6,46 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"os"
-	"slices"
 	"time"
 
 	"github.com/replkv/replkv/kv"
 )
 
-const (
-	maxClaims = 64  // jobs that one transaction claims; fewer if the store has lower limits
-	maxSpread = 512 // see choose
-)
+// This file moves waiting jobs to a worker, and finds out what a claim with an unknown outcome has done.
 
-// dispatch waits until there are jobs, and tries to start some. It returns an error only if the
-// worker is stopping.
-func (w *worker[T]) dispatch() error {
-	n := min(w.free(), w.batch)
-	var jobs []position
-	err := w.retry(w.intake, func(ctx context.Context) error {
-		// A stale read saves a round trip, and does no harm: claims have conditions, and the watch
-		// begins at rev.
-		rev := w.seen
-		over, pending := delays()
-		due, err := w.q.due(ctx, over, n+w.spread, &rev)
-		jobs = choose(due, n)
-		if err != nil || len(due) > 0 {
-			return err
-		}
-		due, err = w.idle(ctx, pending, rev)
-		jobs = due[:min(len(due), w.free(), w.batch)]
-		return err
-	})
-	if err != nil || len(jobs) == 0 {
-		return err
-	}
-	if jobs[0].Alone {
-		return w.claimAlone(jobs[0])
-	}
-	return w.claim(slices.DeleteFunc(jobs, func(p position) bool { return p.Alone }))
+// maxClaims is how many jobs one transaction claims, and how many it removes. A worker uses fewer if the
+// store has lower limits.
+const maxClaims = 64
+
+// failedClaim is the error of a claim that has started no job. The worker must pass it to recoverFrom.
+type failedClaim struct {
+	jobs       int
+	piggybacks int
+	cause      error // nil if the queue is paused, or the worker's key has been written
 }
 
-// due returns up to n jobs that are ready, or whose delay is in over, oldest first. It reads at rev or
-// later, and sets rev to the revision at which it has read the ready ones.
-func (q Queue[T]) due(ctx context.Context, over kv.Range, n int, rev *kv.Revision) ([]position, error) {
-	ready, err := q.list(ctx, kv.Prefix(readyKeys), kv.Limit(n), kv.AtLeast(*rev), kv.ReadAt(rev))
-	if err != nil {
-		return nil, err
-	}
-	due, err := q.list(ctx, over, kv.Limit(n), kv.AtLeast(*rev))
-	if err != nil {
-		return nil, err
-	}
-	due = append(due, ready...)
-	slices.SortStableFunc(due, func(a, b position) int { return a.due.Compare(b.due) })
-	return due[:min(n, len(due))], nil
-}
+func (f *failedClaim) Error() string { return fmt.Sprintf("claim %d jobs: %v", f.jobs, f.cause) }
 
-// choose picks n jobs at random, and keeps their order. A worker looks at spread more jobs than it
-// needs. spread grows while other workers take the same jobs, and is 0 for a worker that is alone.
-func choose(due []position, n int) (out []position) {
-	for i, p := range due {
-		if rand.IntN(len(due)-i) < n-len(out) {
-			out = append(out, p)
-		}
-	}
-	return out
-}
-
-// claim moves the jobs that are still waiting to this worker, and starts them.
-func (w *worker[T]) claim(jobs []position) error {
-	ctx, cancel := endsAfter(w.intake, graceTime)
-	defer cancel()
-	jobs = withoutTwins(jobs)
+// claim moves the jobs that are still waiting to this worker, and starts them. It returns how many had
+// gone. jobs must have no twins. more promises that another claim follows as soon as a slot is free.
+func (w *worker[T]) claim(jobs []position, more bool) (lost int, _ error) {
 	claimed := make([]position, len(jobs))
 	for i, p := range jobs {
 		claimed[i] = w.claimOf(p)
 	}
 	began := time.Now()
-	txn := w.claimTxn(jobs, claimed, false)
-	res, err := w.keys.Txn(ctx, txn)
-	if errors.Is(err, kv.ErrQuota) || (errors.Is(err, kv.ErrTooLarge) && len(jobs) == 1) {
-		res, err = w.keys.Txn(ctx, w.claimTxn(jobs, claimed, true))
+	res, err := w.sendClaim(jobs, claimed, more)
+	if err != nil {
+		return 0, err
 	}
-	if !res.Succeeded && (err == nil || len(jobs) == 0) { // no job was claimed
-		w.retry(w.intake, w.q.awaitResume)
-	}
-	if err != nil || !res.Succeeded || len(res.Results) != len(txn.Then) {
-		return w.claimFailed(len(jobs), err)
-	}
-	w.seen, w.claimTime = res.Revision, (w.claimTime+min(time.Since(began), maxStep))/2
+	w.seen = res.Revision
+	w.claimTime = (w.claimTime + min(time.Since(began), maxStep)) / 2
 	nextSucceeded := func() bool {
 		step := res.Results[0]
 		res.Results = res.Results[1:]
 		return succeeded(step)
 	}
-	lost := 0
 	for _, p := range claimed {
 		won := nextSucceeded()
 		blocked := isUnique(p.id) && nextSucceeded()
@@ -118,12 +62,40 @@ func (w *worker[T]) claim(jobs []position) error {
 			lost++
 		}
 	}
-	if lost > 0 {
-		w.spread = min(w.spread+w.spread/4+lost, maxSpread)
-	} else {
-		w.spread = w.spread * 7 / 8
+	return lost, nil
+}
+
+// sendClaim runs claimTxn, together with the removals that wait for it. The result has only the steps of claimTxn.
+func (w *worker[T]) sendClaim(jobs, claimed []position, more bool) (kv.TxnResult, error) {
+	ctx, cancel := endsAfter(w.intake, graceTime)
+	defer cancel()
+	next := 0
+	if more {
+		next = w.removals
 	}
-	return nil
+	steps := w.acceptPiggybacks(next)
+	txn := w.claimTxn(jobs, claimed, false)
+	own := len(txn.Then)
+	for _, step := range steps {
+		txn.Then = append(txn.Then, kv.TxnOp(step.txn))
+	}
+	res, err := w.keys.Txn(ctx, txn)
+	if errors.Is(err, kv.ErrQuota) || (errors.Is(err, kv.ErrTooLarge) && len(jobs) == 1 && len(steps) == 0) {
+		w.answer(steps, nil)
+		steps = nil
+		res, err = w.keys.Txn(ctx, w.claimTxn(jobs, claimed, true))
+	}
+	if err != nil || !res.Succeeded || len(res.Results) != own+len(steps) {
+		w.answer(steps, nil)
+		return res, &failedClaim{
+			jobs:       len(jobs),
+			piggybacks: len(steps),
+			cause:      err,
+		}
+	}
+	w.answer(steps, res.Results[own:])
+	res.Results = res.Results[:own]
+	return res, nil
 }
 
 // claimOf returns where a waiting job is once this worker has claimed it, except for the revision.
@@ -167,12 +139,21 @@ func (w *worker[T]) claimTxn(waiting, claimed []position, full bool) (txn kv.Txn
 	return txn
 }
 
-// claimFailed starts the jobs that a failed claim may have given to this worker. No other worker
-// would take them while this one is alive.
-func (w *worker[T]) claimFailed(n int, err error) error {
-	if n > 1 && errors.Is(err, kv.ErrTooLarge) {
-		w.batch = n / 2
+// recoverFrom starts the jobs that a failed claim may have given to this worker. No other worker
+// would take them while this one is alive. It returns an error only if the worker is stopping.
+func (w *worker[T]) recoverFrom(failed *failedClaim) error {
+	err := failed.cause
+	tooLarge := errors.Is(err, kv.ErrTooLarge)
+	switch {
+	// Steps can contradict each other if a job exists twice, as after a copy.
+	case failed.piggybacks > 0 && (tooLarge || errors.Is(err, kv.ErrInvalidArgument)):
+		w.removals = failed.piggybacks / 2
 		return nil
+	case failed.jobs > 1 && tooLarge:
+		w.batch = failed.jobs / 2
+		return nil
+	case err == nil || failed.jobs == 0:
+		w.retry(w.intake, w.q.awaitResume)
 	}
 	var stopping error
 	if err != nil { // otherwise a pause has ended, or Abort has written the worker's key

@@ -80,10 +80,17 @@ func TestTurns(t *testing.T) {
 
 func TestOutlook(t *testing.T) {
 	now := time.Unix(1000, 0)
-	o := outlook{seat: seat{of: 1}, jobs: map[string]prospect{}, horizon: now.Add(5 * time.Second)}
+	o := outlook{
+		seat:    seat{of: 1},
+		jobs:    map[string]prospect{},
+		read:    now,
+		horizon: now.Add(5 * time.Second),
+	}
 	want := func(jobs int, wait time.Duration) {
 		t.Helper()
-		if due, got := o.next(now); len(due) != jobs || got != wait {
+		due, got := o.next(now)
+		got = min(got, o.validFor(now))
+		if len(due) != jobs || got != wait {
 			t.Errorf("%d jobs and %v, want %d and %v", len(due), got, jobs, wait)
 		}
 	}
@@ -92,7 +99,7 @@ func TestOutlook(t *testing.T) {
 	o.add(position{key: delayedKeys + "near", due: now.Add(time.Second)}, now)
 	want(0, time.Second)
 	o.add(position{key: readyKeys + "by a clock that is ahead", due: now.Add(time.Hour)}, now)
-	want(1, 0)
+	want(1, time.Second)
 }
 
 // after is a schedule that depends on where it starts. It counts its calls.

@@ -170,19 +170,19 @@ func (q Queue[T]) passOn(ctx context.Context, id string) error {
 
 // finishGrouped removes a job that has run, and passes its turn on. That takes one write, unless the
 // line changes meanwhile.
-func (q Queue[T]) finishGrouped(ctx context.Context, p position) error {
-	step, err := q.handOver(ctx, p.id, p.rev)
+func (w *worker[T]) finishGrouped(ctx context.Context, p position) error {
+	step, err := w.q.handOver(ctx, p.id, p.rev)
 	if err != nil {
 		return err
 	}
-	res, err := q.keys().Txn(ctx, with(p.remove(), kv.TxnOp(step)))
+	res, err := w.finish(ctx, p, with(p.remove(), kv.TxnOp(step)))
 	if kv.OutcomeOf(err) != kv.OutcomeDone {
 		return err
 	}
 	if step.Then != nil && lastSucceeded(res) {
 		return nil
 	}
-	return q.passOn(ctx, p.id)
+	return w.q.passOn(ctx, p.id)
 }
 
 // retryGrouped puts a dead letter at the end of its group's line.

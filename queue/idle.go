@@ -58,6 +58,7 @@ type outlook struct {
 	seat seat
 	step time.Duration
 	jobs map[string]prospect // by key
+	read time.Time           // when the worker read the queue
 	// horizon is zero if jobs is complete. Otherwise it lacks jobs that are due at this time or
 	// later.
 	horizon time.Time
@@ -78,63 +79,101 @@ func (o *outlook) add(p position, now time.Time) {
 	o.jobs[p.key] = prospect{p, from.Add(time.Duration(o.seat.steps(p.id)) * o.step)}
 }
 
-// next returns the jobs whose turn has come, oldest first. If there are none, it returns how long
-// to wait. That is 0 if the worker must read the queue again.
+// next returns the jobs whose turn has come, oldest first, and how long it is until any other turn.
 func (o *outlook) next(now time.Time) (due []position, wait time.Duration) {
 	wait = maxIdle
-	if !o.horizon.IsZero() {
-		wait = min(wait, o.horizon.Sub(now))
-	}
 	for _, p := range o.jobs {
-		wait = min(wait, p.turn.Sub(now))
-		if !p.turn.After(now) {
+		if p.turn.After(now) {
+			wait = min(wait, p.turn.Sub(now))
+		} else {
 			due = append(due, p.position)
 		}
 	}
 	slices.SortFunc(due, func(a, b position) int { return cmp.Or(a.due.Compare(b.due), cmp.Compare(a.key, b.key)) })
-	if len(o.jobs) > maxOutlook {
-		return due, 0
-	}
-	return due, max(wait, 0)
+	return due, wait
 }
 
-// idle waits until it is this worker's turn for some jobs, and returns them. At rev, all waiting
-// jobs were in pending. It returns none if the worker must read the queue again.
-func (w *worker[T]) idle(ctx context.Context, pending kv.Range, rev kv.Revision) ([]position, error) {
-	o, err := w.lookAhead(ctx, pending, rev)
+// validFor returns how long it is until the worker must read the queue again.
+func (o *outlook) validFor(now time.Time) time.Duration {
+	if len(o.jobs) > maxOutlook {
+		return 0
+	}
+	// In case a watch has fallen silent, about one of the workers reads again in each maxIdle.
+	left := maxIdle*time.Duration(o.seat.of) - now.Sub(o.read)
+	if !o.horizon.IsZero() {
+		left = min(left, o.horizon.Sub(now))
+	}
+	return max(left, 0)
+}
+
+// idle claims jobs when it is this worker's turn, for as long as the worker keeps up with them. At rev,
+// all waiting jobs were in pending. It returns the jobs that are due and that it has left, or none if the
+// worker must read the queue again.
+func (w *worker[T]) idle(pending kv.Range, rev kv.Revision) ([]position, error) {
+	o, err := w.lookAhead(w.intake, pending, rev)
 	if err != nil {
 		return nil, err
 	}
-	changes, stop := w.follow(ctx, rev)
+	changes, stop := w.follow(w.intake, rev)
 	defer stop()
-	for began := time.Now(); ; {
-		due, wait := o.next(time.Now())
-		// In case a watch has fallen silent, the workers read the queue again: about one of them in
-		// each maxIdle.
-		if wait = min(wait, maxIdle*time.Duration(w.seat.Load().of)-time.Since(began)); wait <= 0 {
+	for w.intake.Err() == nil {
+		now := time.Now()
+		due, wait := o.next(now)
+		valid := o.validFor(now)
+		room := min(w.room(), w.batch)
+		switch {
+		case len(due) > 0 && room <= 0: // they would be out of date when a slot is free
+			return nil, nil
+		case valid == 0 || len(due) > room || len(beforeAlone(due)) < len(due):
 			return due, nil
+		case len(due) > 0:
+			err = w.claimProspects(o, withoutTwins(due))
+		default:
+			err = w.awaitChange(o, changes, min(wait, valid))
 		}
-		select {
-		case <-time.After(wait):
-		case <-w.rewritten:
-			// A copy may have brought back jobs that this worker once ran. No other worker would take them.
-			// The claim fails because of the key's new version, and claimFailed starts them.
-			return nil, w.claim(nil)
-		case c, ok := <-changes:
-			if !ok || c.err != nil {
-				return nil, c.err
-			}
-			if err := w.note(o, c.events); err != nil {
-				return nil, err
-			}
+		for n := len(changes); n > 0 && err == nil; n-- { // other workers may have taken what is due
+			err = w.note(o, <-changes)
+		}
+		if err != nil {
+			return nil, err
 		}
 	}
+	return nil, nil
+}
+
+func (w *worker[T]) claimProspects(o *outlook, due []position) error {
+	for _, p := range due {
+		delete(o.jobs, p.key)
+	}
+	lost, err := w.claim(due, false)
+	w.adjustSpread(lost)
+	return err
+}
+
+// awaitChange notes the next change, unless that takes longer than timeout.
+func (w *worker[T]) awaitChange(o *outlook, changes <-chan change, timeout time.Duration) (err error) {
+	select {
+	case <-time.After(timeout):
+	case <-w.intake.Done():
+	case <-w.rewritten:
+		// A copy may have brought back jobs that this worker once ran. No other worker would take them.
+		// The claim fails because of the key's new version, and recoverFrom starts them.
+		_, err = w.claim(nil, false)
+	case c := <-changes:
+		err = w.note(o, c)
+	}
+	return err
 }
 
 // lookAhead reads the next delayed jobs. All workers read again at the horizon, so the more there
 // are, the further they look.
 func (w *worker[T]) lookAhead(ctx context.Context, pending kv.Range, rev kv.Revision) (*outlook, error) {
-	o := &outlook{seat: *w.seat.Load(), step: min(max(2*w.claimTime, minStep), maxStep), jobs: map[string]prospect{}}
+	o := &outlook{
+		seat: *w.seat.Load(),
+		step: w.step(),
+		jobs: map[string]prospect{},
+		read: time.Now(),
+	}
 	limit := min(minOutlook+2*o.seat.of, maxOutlook/2)
 	delayed, err := w.q.list(ctx, pending.Before(lineKeys), kv.Limit(limit), kv.AtLeast(rev))
 	if len(delayed) == limit {
@@ -147,10 +186,14 @@ func (w *worker[T]) lookAhead(ctx context.Context, pending kv.Range, rev kv.Revi
 	return o, err
 }
 
-func (w *worker[T]) note(o *outlook, events []kv.Event) error {
+func (w *worker[T]) step() time.Duration { return min(max(2*w.claimTime, minStep), maxStep) }
+
+// note updates the outlook, or returns the error of the watch.
+func (w *worker[T]) note(o *outlook, c change) error {
 	o.seat = *w.seat.Load()
+	o.step = w.step()
 	now := time.Now()
-	for _, e := range events {
+	for _, e := range c.events {
 		if e.Kind == kv.EventDelete || inLine(e.Item.Key) {
 			delete(o.jobs, e.Item.Key)
 			continue
@@ -161,7 +204,7 @@ func (w *worker[T]) note(o *outlook, events []kv.Event) error {
 		}
 		o.add(p, now)
 	}
-	return nil
+	return c.err
 }
 
 type change struct {
@@ -172,9 +215,8 @@ type change struct {
 // follow delivers the changes of the waiting jobs after rev, until ctx is done or stop is called.
 func (w *worker[T]) follow(ctx context.Context, rev kv.Revision) (_ <-chan change, stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	changes := make(chan change)
+	changes := make(chan change, maxClaims) // holds what arrives during a claim
 	w.workers.Go(func() {
-		defer close(changes)
 		for c, err := range w.keys.Watch(ctx, kv.Prefix(waitingKeys), kv.AfterRevision(rev)) {
 			select {
 			case changes <- change{c.Events, err}:

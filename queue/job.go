@@ -105,9 +105,10 @@ func (w *worker[T]) settle(ctx context.Context, job *Job[T], result error, inter
 			return w.fail(ctx, p, result, interrupted)
 		}
 		if isGrouped(p.id) {
-			return w.q.finishGrouped(ctx, p)
+			return w.finishGrouped(ctx, p)
 		}
-		return w.commit(ctx, p.remove())
+		_, err := w.finish(ctx, p, p.remove())
+		return unlessDone(err)
 	})
 }
 

@@ -89,7 +89,7 @@ func (c *crew[T]) room() int {
 			}
 		}
 	}
-	return c.slots - len(c.running)
+	return c.slots - len(c.running) + len(c.piggybacks)
 }
 
 // busyFor returns the age of the oldest attempt, and whether there is any.

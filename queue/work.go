@@ -123,9 +123,12 @@ type crew[T any] struct {
 	rewritten           chan struct{} // signals that the worker's key may have been written
 	repairTick          <-chan time.Time
 
-	freed   chan struct{} // signals that running has shrunk
-	mu      sync.Mutex    // protects running and its slots
+	freed   chan struct{} // signals that room has grown
+	mu      sync.Mutex    // protects the fields below, and the slots
 	running map[attemptID]*slot
+
+	piggybacks []*piggyback // wait for the next claim; their jobs are still in running
+	accepted   int          // limits piggybacks
 }
 
 // worker takes jobs under one lease, or without any while the quota or the limit of leases refuses
@@ -150,7 +153,9 @@ type worker[T any] struct {
 	version   int64         // of the worker's key; see fence
 	seen      kv.Revision   // of the latest claim or fence
 	spread    int           // see choose
+	ahead     int           // candidates to read in advance
 	batch     int           // most jobs in one claim
+	removals  int           // most piggybacks in one claim
 	claimTime time.Duration // how long a claim takes, on average
 }
 
@@ -167,7 +172,12 @@ const (
 
 // shift runs one worker until it takes no more jobs. Its jobs may go on, and keep its lease alive.
 func (c *crew[T]) shift() {
-	w := &worker[T]{crew: c, batch: maxClaims}
+	w := &worker[T]{
+		crew:     c,
+		ahead:    maxClaims,
+		batch:    maxClaims,
+		removals: maxClaims,
+	}
 	w.seat.Store(&seat{of: 1})
 	w.ctx, w.lose = context.WithCancel(c.jobsCtx)
 	w.intake, w.retire = context.WithCancel(w.ctx)
@@ -316,8 +326,14 @@ func (w *worker[T]) withGrace() (context.Context, func()) {
 
 // commit runs a transaction whose result does not matter.
 func (w *worker[T]) commit(ctx context.Context, t kv.Txn) error {
-	if _, err := w.keys.Txn(ctx, t); kv.OutcomeOf(err) != kv.OutcomeDone {
-		return err
+	_, err := w.keys.Txn(ctx, t)
+	return unlessDone(err)
+}
+
+// unlessDone returns nil for the error of a write that has taken effect.
+func unlessDone(err error) error {
+	if kv.OutcomeOf(err) == kv.OutcomeDone {
+		return nil
 	}
-	return nil
+	return err
 }
