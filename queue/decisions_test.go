@@ -78,6 +78,24 @@ func TestTurns(t *testing.T) {
 	}
 }
 
+func TestChooseDividesCandidates(t *testing.T) {
+	byRevision := func(a, b position) int { return int(a.rev - b.rev) }
+	var all []position
+	for rev := range kv.Revision(10) {
+		all = append(all, position{rev: rev})
+	}
+	for n := 1; n < 12; n++ {
+		for spread := range 12 {
+			chosen, rest := choose(slices.Clone(all), n, spread)
+			both := slices.SortedFunc(slices.Values(slices.Concat(chosen, rest)), byRevision)
+			ordered := slices.IsSortedFunc(chosen, byRevision) && slices.IsSortedFunc(rest, byRevision)
+			if len(chosen) != min(n, len(all)) || int(chosen[len(chosen)-1].rev) >= n+spread || !ordered || !slices.Equal(both, all) {
+				t.Fatalf("%d with a spread of %d: %v and %v", n, spread, chosen, rest)
+			}
+		}
+	}
+}
+
 func TestOutlook(t *testing.T) {
 	now := time.Unix(1000, 0)
 	o := outlook{

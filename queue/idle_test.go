@@ -55,12 +55,12 @@ func TestCallsPerJob(t *testing.T) {
 		maxCalls                     int64
 		maxWait                      time.Duration
 	}{
-		{name: "one worker", workers: 1, rounds: 20, burst: 1, maxCalls: 9, maxWait: 4 * callTime},
-		{name: "100 workers", workers: 100, rounds: 20, burst: 1, maxCalls: 40, maxWait: 4 * callTime},
-		{name: "delayed jobs", workers: 100, rounds: 20, burst: 1, delay: 5 * time.Second, maxCalls: 40, maxWait: 4 * callTime},
-		{name: "bursts", workers: 100, rounds: 3, burst: 20, maxCalls: 40, maxWait: 10 * callTime},
-		{name: "most are busy", workers: 100, busy: 90, rounds: 20, burst: 1, maxCalls: 40, maxWait: 50*time.Millisecond + 4*callTime}, // five steps,
-		{name: "backlog", workers: 10, rounds: 1, burst: 200, maxCalls: 10, maxWait: 100 * callTime},
+		{name: "one worker", workers: 1, rounds: 20, burst: 1, maxCalls: 3, maxWait: 4 * callTime},
+		{name: "100 workers", workers: 100, rounds: 20, burst: 1, maxCalls: 8, maxWait: 4 * callTime},
+		{name: "delayed jobs", workers: 100, rounds: 20, burst: 1, delay: 5 * time.Second, maxCalls: 8, maxWait: 4 * callTime},
+		{name: "bursts", workers: 100, rounds: 3, burst: 20, maxCalls: 8, maxWait: 10 * callTime},
+		{name: "most are busy", workers: 100, busy: 90, rounds: 20, burst: 1, maxCalls: 8, maxWait: 50*time.Millisecond + 4*callTime}, // five steps,
+		{name: "backlog", workers: 10, rounds: 1, burst: 200, maxCalls: 7, maxWait: 100 * callTime},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

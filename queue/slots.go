@@ -119,4 +119,11 @@ func (c *crew[T]) awaitRoom(ctx context.Context, n int) int {
 
 // free waits until the worker has room for jobs, and returns how many. It returns 0 if the worker
 // is stopping.
-func (w *worker[T]) free() int { return w.awaitRoom(w.intake, 1) }
+func (w *worker[T]) free() int {
+	room := w.awaitRoom(w.intake, 1)
+	if w.taking.Err() != nil { // the job that has made room may have stopped Work, and intake ends a moment later
+		w.retire()
+		return 0
+	}
+	return room
+}
