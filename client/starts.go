@@ -18,7 +18,7 @@ func startsFromProto(s *replkvv1.Starts) lineage.Starts {
 // noteStarts passes the starts in a message of s to the tracker, if the watch has asked for them. A
 // stream repeats its starts only when they change.
 func (w *watch) noteStarts(s *watchStream, msg *replkvv1.WatchResponse) {
-	if !w.req.GetWithStarts() {
+	if !w.withStarts {
 		return
 	}
 	if starts := msg.GetStarts(); starts != nil {

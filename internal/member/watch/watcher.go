@@ -44,6 +44,8 @@ type Watcher struct {
 	// deliver is called with each change, or with the error that ended the watch. If it returns an
 	// error, Run stops and returns it.
 	deliver func(kv.Change, error) error
+	// batch is where deliver collects the changes, or nil if it passes them on. Only the loop uses it.
+	batch *batch
 	// Everything up to pos has been delivered. Only the loop uses pos.
 	pos kv.Revision
 	// window is the size of the next page's keys and values. It shrinks if a page is dropped. Only the loop uses it.
@@ -162,11 +164,18 @@ func (w *Watcher) RequestProgress() {
 func (w *Watcher) step(ctx, stop context.Context) (more bool, err error) {
 	s, more := w.pop()
 	if s != nil {
-		return more, w.give(w.own(s))
+		if err := w.give(w.own(s)); err != nil || more {
+			return more, err
+		}
 	}
-	if !more {
-		return false, nil
+	if err := w.batch.flush(); err != nil || !more {
+		return false, err
 	}
+	return w.catchUp(ctx, stop)
+}
+
+// catchUp delivers a page of the history. If that was the last page, it attaches the watcher.
+func (w *Watcher) catchUp(ctx, stop context.Context) (more bool, err error) {
 	hub := w.loop.hub
 	due := w.reportDue() // a request that comes later may be for a newer revision than the page has
 	p, err := w.read(ctx, stop)
@@ -188,6 +197,9 @@ func (w *Watcher) step(ctx, stop context.Context) (more bool, err error) {
 	}
 	if p.through < p.newest {
 		return true, nil
+	}
+	if err := w.batch.flush(); err != nil {
+		return false, err
 	}
 	// attach waits for the hub, which may be waiting for the disk.
 	pos := w.pos

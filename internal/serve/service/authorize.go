@@ -156,6 +156,13 @@ func (a *authorized) Watch(ctx context.Context, r kv.Range, opts ...kv.WatchOpti
 	return a.b.Watch(ctx, r, opts...)
 }
 
+func (a *authorized) WatchBatches(ctx context.Context, r kv.Range, opts ...kv.WatchOption) iter.Seq2[[]kv.Change, error] {
+	if err := a.may(ctx, kv.AccessRead, "Watch", r); err != nil {
+		return func(yield func([]kv.Change, error) bool) { yield(nil, err) }
+	}
+	return a.b.WatchBatches(ctx, r, opts...)
+}
+
 func (a *authorized) Count(ctx context.Context, r kv.Range, opts ...kv.ReadOption) (int64, error) {
 	if err := a.may(ctx, kv.AccessRead, "Count", r); err != nil {
 		return 0, err

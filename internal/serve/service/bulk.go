@@ -66,6 +66,13 @@ func (b bulk) Watch(ctx context.Context, r kv.Range, opts ...kv.WatchOption) ite
 	return b.Backend.Watch(ctx, r, opts...)
 }
 
+func (b bulk) WatchBatches(ctx context.Context, r kv.Range, opts ...kv.WatchOption) iter.Seq2[[]kv.Change, error] {
+	if isAll(r) {
+		b.read(ctx, "Watch", r)
+	}
+	return b.Backend.WatchBatches(ctx, r, opts...)
+}
+
 // deleted logs the deletion of a range, unless it is certain that no key was deleted.
 func (b bulk) deleted(ctx context.Context, op string, r kv.Range, n int64, rev kv.Revision, err error) {
 	switch _, single := r.Single(); {

@@ -118,10 +118,10 @@ type watchedWatch struct {
 	left chan struct{}
 }
 
-func (w *watchedWatch) Watch(ctx context.Context, r kv.Range, opts ...kv.WatchOption) iter.Seq2[kv.Change, error] {
-	return func(yield func(kv.Change, error) bool) {
+func (w *watchedWatch) WatchBatches(ctx context.Context, r kv.Range, opts ...kv.WatchOption) iter.Seq2[[]kv.Change, error] {
+	return func(yield func([]kv.Change, error) bool) {
 		defer close(w.left)
-		w.Fake.Watch(ctx, r, opts...)(yield)
+		w.Fake.WatchBatches(ctx, r, opts...)(yield)
 	}
 }
 

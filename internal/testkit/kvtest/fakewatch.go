@@ -34,6 +34,17 @@ func (f *Fake) Watch(ctx context.Context, r kv.Range, opts ...kv.WatchOption) it
 	}
 }
 
+// WatchBatches implements service.Backend. Each batch has one change.
+func (f *Fake) WatchBatches(ctx context.Context, r kv.Range, opts ...kv.WatchOption) iter.Seq2[[]kv.Change, error] {
+	return func(yield func([]kv.Change, error) bool) {
+		for c, err := range f.Watch(ctx, r, opts...) {
+			if !yield([]kv.Change{c}, err) {
+				return
+			}
+		}
+	}
+}
+
 func (f *Fake) beginWatch(ctx context.Context, r kv.Range, o *kv.WatchOptions) (kv.Revision, error) {
 	err := f.begin(ctx, "Watch")
 	defer f.mu.Unlock()
