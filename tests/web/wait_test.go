@@ -113,3 +113,28 @@ func TestWaitBehindMiddleware(t *testing.T) {
 		})
 	}
 }
+
+// Only a change in the range ends a wait, also if the history already has several of them.
+func TestWaitEndsOnlyWithChange(t *testing.T) {
+	withSite(t, 1, func(s *site) {
+		poll := fmt.Sprint("GET /v1/keys?prefix=k&wait=", s.set("k", "old"))
+		s.set("other", "1")
+		waiting := s.later(poll)
+		s.set("other", "2")
+		select {
+		case got := <-waiting:
+			s.Fatalf("the list has returned without a change: %+v", got)
+		case <-time.After(10 * time.Second):
+		}
+		began := time.Now()
+		s.set("k", "new")
+		if got := <-waiting; !strings.Contains(got.body, "new") {
+			s.Errorf("after a change: %+v", got)
+		}
+		s.set("k", "newest")
+		s.set("other", "3")
+		if got := <-s.later(poll); !strings.Contains(got.body, "newest") || time.Since(began) > time.Second {
+			s.Errorf("%v after the first of several changes: %+v", time.Since(began), got)
+		}
+	})
+}

@@ -45,6 +45,13 @@ var ofWatches = []mutant{
 		by:   trial{pkg: "internal/member/watch", run: "^TestCostOfDroppedPages$", why: `want revision \d+`},
 	},
 	{
+		name: "a message with several revisions lacks the first",
+		file: "internal/serve/service/watch.go",
+		old:  "msg.Earlier = all[:last]",
+		new:  "msg.Earlier = all[1:last]",
+		by:   trial{why: watched},
+	},
+	{
 		name: "a watch begins one revision late",
 		file: "internal/member/watch/loop.go",
 		old:  "w := &Watcher{loop: l, o: o, pos: o.After,",

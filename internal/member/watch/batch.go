@@ -6,16 +6,22 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// batchBytes limits the size of a batch with several changes. No shared budget covers a batch, and
-// each caller that is blocked holds one, so the limit is small.
-const batchBytes = 8 << 10
+// maxBatchBytes keeps a batch small enough for one message to a client.
+const maxBatchBytes = 28 << 10
+
+// batchBytes limits the size of a batch with several changes. Each watcher whose caller is blocked
+// holds a batch, so the watchers divide a budget. A watcher may hold leastLent bytes of its own anyway.
+func (h *Hub) batchBytes() int64 {
+	share := h.limits.BacklogBytes / max(1, h.watchers.Load())
+	return min(max(share, leastLent), maxBatchBytes)
+}
 
 // WatchBatches is like Watch, but passes changes that are already waiting to yield together. It
 // never waits for a further change. A batch is not empty. A progress report, or a change of more than
 // batchBytes, is a batch of its own.
 func (h *Hub) WatchBatches(ctx, stop context.Context, o Options, yield func([]kv.Change) bool) error {
 	l := h.NewLoop()
-	b := &batch{yield: yield}
+	b := &batch{hub: h, yield: yield}
 	w, err := l.Add(o, b.add)
 	if err != nil {
 		return err
@@ -30,9 +36,10 @@ func (h *Hub) WatchBatches(ctx, stop context.Context, o Options, yield func([]kv
 
 // batch collects a watcher's changes. The watcher flushes it before it waits for the hub or the disk.
 type batch struct {
+	hub     *Hub
 	yield   func([]kv.Change) bool
 	changes []kv.Change
-	size    int64 // of changes; invariant: below batchBytes between two calls of add
+	size    int64 // of changes
 }
 
 // add is the watcher's deliver function.
@@ -41,14 +48,15 @@ func (b *batch) add(c kv.Change, err error) error {
 		return err
 	}
 	size := sizeOf(&c)
-	if c.Progress || b.size+size > batchBytes {
+	limit := b.hub.batchBytes()
+	if c.Progress || b.size+size > limit {
 		if err := b.flush(); err != nil {
 			return err
 		}
 	}
 	b.changes = append(b.changes, c)
 	b.size += size
-	if c.Progress || b.size >= batchBytes {
+	if c.Progress || b.size >= limit {
 		return b.flush()
 	}
 	return nil
@@ -59,10 +67,10 @@ func (b *batch) flush() error {
 	if b == nil || len(b.changes) == 0 {
 		return nil
 	}
-	changes := b.changes
+	more := b.yield(b.changes)
 	b.changes = nil
 	b.size = 0
-	if !b.yield(changes) {
+	if !more {
 		return errEnough
 	}
 	return nil

@@ -13,5 +13,7 @@
 // the changes that are being delivered, all these pages take up at most 16 MiB. An attached watcher
 // has up to 128 pointers to shared changes, and the changes in all queues take up at most 64 MiB in
 // total. The hub also keeps one page of history in memory (512 KiB plus one revision).
-// A watcher that delivers batches holds up to 8 KiB of further changes; see batchBytes.
+//
+// A watcher that delivers batches holds up to 28 KiB of changes in a batch. If there are many watchers,
+// they divide another 16 MiB, but each may hold 2 KiB.
 package watch

@@ -26,6 +26,7 @@ type Limits struct {
 	// eight times as much. A single revision may exceed these limits. The defaults are 128 and 64 KiB.
 	PageEvents, PageBytes int
 	// BacklogBytes is the total size of the events that lagging watchers have read ahead. The default is 16 MiB.
+	// Batches have a budget of the same size; see batchBytes.
 	BacklogBytes int64
 }
 
