@@ -87,15 +87,28 @@ func TestLargeGets(t *testing.T) {
 	wg.Wait()
 }
 
-// TestGetsNotShared checks that Gets with options or metadata do not share RPCs.
+// TestGetsNotShared checks that Gets with metadata or at a revision do not share RPCs.
 func TestGetsNotShared(t *testing.T) {
 	c, f := one(t, Config{})
 	ctx := metadata.AppendToOutgoingContext(t.Context(), "authorization", "me")
 	if _, err := c.Get(ctx, "k"); !errors.Is(err, kv.ErrNotFound) {
 		t.Error(err)
 	}
-	if _, err := c.Get(t.Context(), "k", kv.Local()); !errors.Is(err, kv.ErrNotFound) {
+	if _, err := c.Get(t.Context(), "k", kv.AtRevision(1)); !errors.Is(err, kv.ErrNotFound) {
 		t.Error(err)
+	}
+	if n := f.Calls("GetMany"); n != 0 {
+		t.Errorf("%d shared RPCs, want none", n)
+	}
+}
+
+// TestLoneGetIsNotShared checks that a Get with options saves the detour through a queue if it is the only one.
+func TestLoneGetIsNotShared(t *testing.T) {
+	c, f := one(t, Config{})
+	for _, opt := range []kv.GetOption{kv.Local(), kv.AtLeast(1), kv.MaxStaleness(time.Second)} {
+		if _, err := c.Get(t.Context(), "k", opt); !errors.Is(err, kv.ErrNotFound) {
+			t.Error(err)
+		}
 	}
 	if n := f.Calls("GetMany"); n != 0 {
 		t.Errorf("%d shared RPCs, want none", n)
@@ -126,9 +139,10 @@ func TestCloseEndsGets(t *testing.T) {
 	c, f := one(t, Config{})
 	f.Before = func(ctx context.Context, _ string) error { <-ctx.Done(); return ctx.Err() }
 	var wg sync.WaitGroup
-	for i := range 20 {
+	options := [][]kv.GetOption{nil, {kv.Local()}, {kv.AtLeast(1)}, {kv.MaxStaleness(time.Second)}}
+	for i := range 40 {
 		wg.Go(func() {
-			if _, err := c.Get(t.Context(), fmt.Sprint("k", i)); !errors.Is(err, kv.ErrClosed) {
+			if _, err := c.Get(t.Context(), fmt.Sprint("k", i), options[i%len(options)]...); !errors.Is(err, kv.ErrClosed) {
 				t.Error(err)
 			}
 		})
