@@ -159,8 +159,24 @@ func (r *Reader) View(ctx context.Context, op string, rev kv.Revision) (*store.V
 // Txn runs a read-only transaction.
 func (r *Reader) Txn(ctx context.Context, t *kv.Txn) (kv.TxnResult, error) {
 	t = cloneTxn(t)
+	if getsFewKeys(t) { // a client's Update begins like this, in place of a Get
+		return valuesFromState(ctx, r, "Txn", largestInTxn, func() (kv.TxnResult, error) {
+			return hidden.Of(r.state).ReadTxn(t, func() error { return nil })
+		})
+	}
 	return longFromState(ctx, r, "Txn", r.LongReads, func(proceed func() error) (kv.TxnResult, error) {
 		return hidden.Of(r.state).ReadTxn(t, proceed)
+	})
+}
+
+// fewKeys is how many keys a transaction may get while it holds a remote.Slot, for which Gets wait.
+const fewKeys = 64
+
+// getsFewKeys reports whether a read-only transaction does nothing but get a few single keys.
+func getsFewKeys(t *kv.Txn) bool {
+	return len(t.If) == 0 && len(t.Then) <= fewKeys && !slices.ContainsFunc(t.Then, func(op kv.Op) bool {
+		_, single := op.Range.Single()
+		return op.Kind != kv.OpGet || !single
 	})
 }
 

@@ -78,4 +78,11 @@ func largestOf(items []kv.Item) (n int) {
 	return n
 }
 
+func largestInTxn(res kv.TxnResult) (n int) {
+	for i := range res.Results {
+		n = max(n, largestOf(res.Results[i].Items))
+	}
+	return n
+}
+
 func (p Page) largest() int { return largestOf(p.Items) }

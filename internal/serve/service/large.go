@@ -189,16 +189,22 @@ func (s *scanRest) options() []kv.ScanOption {
 
 // Write repeats a transaction that only reads, until its result has room.
 func (b withRoom) Write(ctx context.Context, batch *session.RemoteBatch) ([]session.RemoteResult, error) {
-	for {
-		results, err := b.Backend.Write(ctx, batch)
-		w := &batch.Writes[0]
-		if err != nil || !batch.Single() || w.Kind != command.Txn || !w.Txn.ReadOnly() {
+	w := &batch.Writes[0]
+	if !batch.Single() || w.Kind != command.Txn || !w.Txn.ReadOnly() {
+		return b.Backend.Write(ctx, batch)
+	}
+	slot := remote.WithSlot(ctx)
+	defer slot.Release()
+	for reading := context.Context(slot); ; reading = ctx { // a second read has room, and so needs no slot
+		results, err := b.Backend.Write(reading, batch)
+		if err != nil {
 			return results, err
 		}
 		answers, n := netlimit.AnswersOf(ctx, b.answers), resultBytes(&results[0].Txn)
 		if answers.Fits(n) {
 			return results, nil
 		}
+		slot.Release()
 		if err := answers.Await(ctx, n); err != nil {
 			return nil, &kv.Error{Op: w.Name(), Outcome: kv.OutcomeNotDone, Err: err}
 		}
