@@ -1,0 +1,54 @@
+package kv_test
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/replkvtest"
+)
+
+func fillThree(t *testing.T, s kv.KV) kv.IndexedTable[user] {
+	table := users(s, byTag)
+	for _, key := range []string{"ann", "bob", "cat"} {
+		put(t, table, key, user{Tags: []string{"team"}})
+	}
+	return table
+}
+
+// wantPage returns the cursor after a page of one record.
+func wantPage(t *testing.T, table kv.IndexedTable[user], cursor, want string) string {
+	t.Helper()
+	page, next, err := table.Page(t.Context(), "tag", kv.All(), cursor, 1)
+	if err != nil || len(page) != 1 || page[0].Key != want {
+		t.Fatalf("the page is %+v, %v; want %s", page, err, want)
+	}
+	return next
+}
+
+func TestStoredCursorStaysValid(t *testing.T) {
+	// An earlier release has returned this cursor, for a table with this list.
+	const cursor = "lfSYc8Vg0OwNUnM0L2TdVbC8-F6jr8twGWtANxLMf2l8wSPZxpE"
+	const list = `{"indexes":[{"name":"tag","unique":false,"ready":true,"added":1}],"cursorKey":"14ltWk4M5AZLbFovMR0qubex50I+ni+Uu+z2wO2XyrY="}`
+	onBoth(t, func(t *testing.T, s kv.KV) {
+		table := fillThree(t, s)
+		wantPage(t, table, "", "ann") // caches another key
+		must(t, errOnly(s.Set(t.Context(), "_index/users/list", []byte(list))))
+		wantPage(t, table, cursor, "bob")
+		wantPage(t, table, cursor, "bob") // with the cached key
+	})
+}
+
+func TestCachedKeyDoesNotAdmitTheCursorOfAnotherStore(t *testing.T) {
+	onBoth(t, func(t *testing.T, s kv.KV) {
+		table := fillThree(t, s)
+		other := fillThree(t, replkvtest.Open(t))
+		own := wantPage(t, table, "", "ann")
+		foreign := wantPage(t, other, "", "ann")
+		if page, _, err := table.Page(t.Context(), "tag", kv.All(), foreign, 1); len(page) > 0 || !errors.Is(err, kv.ErrInvalidCursor) {
+			t.Errorf("the page is %+v, %v; want ErrInvalidCursor", page, err)
+		}
+		wantPage(t, other, foreign, "bob")
+		wantPage(t, table, own, "bob")
+	})
+}
