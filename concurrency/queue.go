@@ -43,7 +43,7 @@ func (q queue) first(tx *kv.ReadTx) (first kv.Item, err error) {
 // scan returns all places in their order, and the revision at which it has read them.
 func (q queue) scan(ctx context.Context, store kv.KV) (spots []spot, rev kv.Revision, err error) {
 	err = viewCurrent(ctx, store, func(tx *kv.ReadTx) error {
-		spots, rev = nil, tx.Revision()
+		spots = nil
 		for it, err := range tx.Scan(q.keys(), kv.KeysOnly()) {
 			if err != nil {
 				return err
@@ -52,6 +52,7 @@ func (q queue) scan(ctx context.Context, store kv.KV) (spots []spot, rev kv.Revi
 				spots = append(spots, spotOf(&it))
 			}
 		}
+		rev = tx.Revision() // before the scan, this would cost a client a request
 		return nil
 	})
 	slices.SortFunc(spots, spot.compare)
@@ -86,7 +87,7 @@ func (q queue) leader(ctx context.Context, store kv.KV) (leader kv.Item, err err
 
 // viewCurrent is a View that is linearizable even if a wrapper of the store adds Local or
 // MaxStaleness to its reads. It uses an Update that writes nothing, which takes no options, and
-// makes the same requests as a View. If the store refuses Updates, its View has to do.
+// needs no more requests than a View. If the store refuses Updates, its View has to do.
 func viewCurrent(ctx context.Context, store kv.KV, read func(*kv.ReadTx) error) error {
 	_, err := store.Update(ctx, func(tx *kv.Tx) error { return read(&tx.ReadTx) })
 	if err == nil || ctx.Err() != nil || passes(failed("", kv.OutcomeNotDone, err)) {

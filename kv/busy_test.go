@@ -38,6 +38,7 @@ func (s *outrun) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
 
 func (s *outrun) Update(ctx context.Context, fn func(*kv.Tx) error) (kv.Revision, error) {
 	return s.KV.Update(ctx, func(tx *kv.Tx) error {
+		tx.Revision() // otherwise a client would choose its revision after the write
 		s.interfere()
 		return fn(tx)
 	})

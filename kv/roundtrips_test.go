@@ -1,6 +1,7 @@
 package kv_test
 
 import (
+	"errors"
 	"fmt"
 	"iter"
 	"testing"
@@ -89,20 +90,42 @@ func TestRoundTrips(t *testing.T) {
 		took(1, "Scan with Limit", yields(200, c.Scan(ctx, kv.All(), kv.Limit(200))))
 		took(2, "a long Scan", yields(200, c.Scan(ctx, kv.Between(keys[0], keys[200]))))
 		took(2, "View", c.View(ctx, func(tx *kv.ReadTx) error { return errOnly(tx.GetMany(keys[:32]...)) }))
-		took(3, "Update", errOnly(c.Update(ctx, func(tx *kv.Tx) error {
-			must(t, errOnly(tx.Get("a")))
-			return tx.Set("a", nil)
-		})))
+		update := func(read func(tx *kv.Tx) error) error {
+			return errOnly(c.Update(ctx, func(tx *kv.Tx) error { return errors.Join(read(tx), tx.Set("a", nil)) }))
+		}
+		took(2, "Update", update(func(tx *kv.Tx) error { return errOnly(tx.Get("a")) }))
+		took(2, "Update of a new key", update(func(tx *kv.Tx) error { return errOnly(tx.Add("new", 1)) }))
+		took(2, "Update with GetMany", update(func(tx *kv.Tx) error { return errOnly(tx.GetMany(keys[:32]...)) }))
+		took(2, "Update with Scan", update(func(tx *kv.Tx) error { return yields(5, tx.Scan(kv.Between(keys[0], keys[5]))) }))
+		took(2, "Update with Count of nothing", update(func(tx *kv.Tx) error { return errOnly(tx.Count(kv.Prefix("none"))) }))
+		took(1, "Update that reads nothing", update(func(tx *kv.Tx) error { return tx.Increment("new", 1) }))
+		took(3, "Update that begins with Revision", update(func(tx *kv.Tx) error {
+			tx.Revision()
+			return errOnly(tx.Get("a"))
+		}))
+		took(1, "Update that writes nothing", errOnly(c.Update(ctx, func(tx *kv.Tx) error { return errOnly(tx.Get("a")) })))
 		took(2, "Lookup", errOnly(table.Lookup(ctx, "email", "007")))
 		took(2, "Lookup with Local", errOnly(table.Lookup(ctx, "tag", "team", kv.Local())))
 		took(3, "Lookup through a wrapper", errOnly(users(transparent{table.Store}, byTag).Lookup(ctx, "tag", "team")))
 		took(2, "a short Find", yields(31, table.Find(ctx, "email", kv.Between("000", "031"))))
 		took(6, "a long Find", yields(1000, table.Find(ctx, "tag", team)))
-		_, _, err := table.Page(ctx, "tag", team, "", 31)
+		took(6, "a long Find with Local", yields(1000, table.Find(ctx, "tag", team, kv.Local())))
+		_, cursor, err := table.Page(ctx, "tag", team, "", 31)
 		took(2, "Page", err)
-		took(3, "Set of a new record", errOnly(table.Set(ctx, "ann", withEmails(30, "home"))))
-		took(3, "Set of the same values", errOnly(table.Set(ctx, "ann", withEmails(30, "home"))))
-		took(4, "Set of other values", errOnly(table.Set(ctx, "ann", withEmails(30, "work"))))
-		took(4, "Delete of a record", errOnly(table.Delete(ctx, "ann")))
+		_, cursor, err = table.Page(ctx, "tag", team, cursor, 31)
+		took(2, "Page with a cursor", err)
+		_, _, err = table.Page(ctx, "tag", team, cursor, 500)
+		took(3, "a long Page", err)
+		took(2, "Set of a new record", errOnly(table.Set(ctx, "ann", withEmails(30, "home"))))
+		took(2, "Set of the same values", errOnly(table.Set(ctx, "ann", withEmails(30, "home"))))
+		took(3, "Set of other values", errOnly(table.Set(ctx, "ann", withEmails(30, "work"))))
+		took(3, "Delete of a record", errOnly(table.Delete(ctx, "ann")))
+		took(5, "Update of 400 records", errOnly(c.Update(ctx, func(tx *kv.Tx) error {
+			err := errOnly(tx.GetMany(keys[:400]...))
+			for i := range 400 {
+				err = errors.Join(err, table.In(tx).Set(teamKey(i), user{Tags: []string{"other"}}))
+			}
+			return err
+		})))
 	})
 }
