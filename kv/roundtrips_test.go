@@ -69,6 +69,7 @@ func TestRoundTrips(t *testing.T) {
 			keys = append(keys, "t/users/"+teamKey(i))
 		}
 		must(t, w.Flush())
+		put(t, users(db, byTag), "ann", user{}) // a table without a unique index
 		c := distantClient(t, db, trip)
 		table := users(kv.Sub(c, "t/"), byEmail, byTag)
 
@@ -121,9 +122,10 @@ func TestRoundTrips(t *testing.T) {
 		took(3, "Set of other values", errOnly(table.Set(ctx, "ann", withEmails(30, "work"))))
 		took(3, "Delete of a record", errOnly(table.Delete(ctx, "ann")))
 		took(5, "Update of 400 records", errOnly(c.Update(ctx, func(tx *kv.Tx) error {
-			err := errOnly(tx.GetMany(keys[:400]...))
-			for i := range 400 {
-				err = errors.Join(err, table.In(tx).Set(teamKey(i), user{Tags: []string{"other"}}))
+			records := users(c, byTag).In(tx)
+			err := errOnly(records.GetMany(keys[:400]...))
+			for _, key := range keys[:400] {
+				err = errors.Join(err, records.Set(key, user{Tags: []string{"team"}}))
 			}
 			return err
 		})))
