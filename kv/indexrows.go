@@ -19,20 +19,23 @@ func rowBytes(row *Item) int { return len(row.Key) + len(row.Value) }
 // scanRows reads up to s.size rows. If they take too much memory, it lowers s.size to the number
 // that it has read.
 func (s *indexSearch[T]) scanRows() ([]Item, error) {
-	rows := make([]Item, 0, min(s.size, searchRows/2))
-	bytes := 0
+	var read struct { // one variable takes one allocation
+		rows  []Item
+		bytes int
+	}
+	read.rows = make([]Item, 0, min(s.size, searchRows/2))
 	for row, err := range s.tx.Scan(s.rows, s.rowOptions(s.size)) {
 		if err != nil {
 			return nil, err
 		}
-		rows = append(rows, row)
-		bytes += rowBytes(&row)
-		if len(rows) >= searchRows && bytes >= 2*searchRowBytes {
-			s.size = len(rows)
+		read.rows = append(read.rows, row)
+		read.bytes += rowBytes(&row)
+		if len(read.rows) >= searchRows && read.bytes >= 2*searchRowBytes {
+			s.size = len(read.rows)
 			break
 		}
 	}
-	return rows, nil
+	return read.rows, nil
 }
 
 // rowOptions passes the caller's options on to a scan of size rows, except those that the search has applied.
