@@ -49,7 +49,7 @@ var ofWatches = []mutant{
 		file: "internal/serve/service/watch.go",
 		old:  "msg.Earlier = all[:last]",
 		new:  "msg.Earlier = all[1:last]",
-		by:   trial{why: watched},
+		by:   trial{seed: 11, why: watched},
 	},
 	{
 		name: "a watch begins one revision late",

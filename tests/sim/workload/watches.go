@@ -14,7 +14,7 @@ import (
 	"github.com/replkv/replkv/internal/testkit/cluster"
 )
 
-// watches runs many kinds of watches, some of them slow, on all members. They continue until the
+// watches runs many kinds of watches on all members. Some are slow or remote. They continue until the
 // cluster is healthy and every watch has reached the last revision. check then validates what each
 // of them received.
 type watches struct {
@@ -40,7 +40,7 @@ func (w *watches) begin(_ context.Context, r *Load) error {
 		if rec.in.IsZero() {
 			rec.in = replkv.All()
 		}
-		c := r.newClient()
+		c := r.newCaller()
 		rng := r.random(streamClients*2 + uint64(i))
 		w.wg.Go(func() { rec.follow(watching, busy, r, rng, c.wander) })
 	}
@@ -50,10 +50,10 @@ func (w *watches) begin(_ context.Context, r *Load) error {
 	return nil
 }
 
-// wander picks the member to start or continue a watch on.
+// wander picks the member to start or continue a watch on. A remote client picks its own.
 func (c *client) wander() concurrency.Store {
 	c.move()
-	db, _ := c.db()
+	db, _ := c.store()
 	if stopped(db) {
 		return nil
 	}
