@@ -27,7 +27,9 @@ import (
 //   - was added or rescheduled by a release before v0.7.0;
 //   - was rescheduled, and lacks the key that [Queue.Reschedule] writes to find it;
 //   - is run by a worker that could get no lease, as on a full store;
-//   - is the first of its [Group]. For a later one, it searches only that group.
+//   - was set aside by a pause of its [Group], which has ended.
+//
+// For a job that waits behind others in its group, it searches only that group.
 func (q Queue[T]) Job(ctx context.Context, id string) (State, Info[T], error) {
 	var job found
 	var info Info[T]
@@ -147,7 +149,7 @@ func (l *lookup) run(ctx context.Context) (kv.Item, error) {
 		item.Key = first // a wrapper that adds a prefix to keys may not remove it from the results of a Txn
 		return item, nil
 	}
-	for _, place := range []func(context.Context) (kv.Item, error){l.followMark, l.followHint, l.dead, l.running, l.inLine} {
+	for _, place := range []func(context.Context) (kv.Item, error){l.followMark, l.followHint, l.dead, l.running, l.inGroup} {
 		item, err := place(ctx)
 		if errors.Is(err, kv.ErrPermissionDenied) {
 			l.refused = cmp.Or(l.refused, err)
@@ -201,14 +203,18 @@ func (l *lookup) running(ctx context.Context) (kv.Item, error) {
 	return l.search(ctx, kv.Prefix(runningKeys))
 }
 
-func (l *lookup) inLine(ctx context.Context) (kv.Item, error) {
+func (l *lookup) inGroup(ctx context.Context) (kv.Item, error) {
 	if !isGrouped(l.id) {
 		return kv.Item{}, nil
 	}
-	if turn, _ := l.get(ctx, turnKeys+l.id); turn.Key != "" { // an error only costs the search
-		return l.get(ctx, lineKey(l.id, heldPlace))
+	turn, _ := l.get(ctx, turnKeys+l.id) // an error only costs the search
+	if turn.Key == "" {
+		return l.search(ctx, kv.Prefix(line(l.id)))
 	}
-	return l.search(ctx, kv.Prefix(line(l.id)))
+	if item, err := l.get(ctx, readyKey(string(turn.Value), l.id)); err != nil || item.Key != "" {
+		return item, err
+	}
+	return l.get(ctx, lineKey(l.id, heldPlace))
 }
 
 func (l *lookup) get(ctx context.Context, key string) (kv.Item, error) {

@@ -369,3 +369,22 @@ func TestJobsReadsOneRevisionInBatches(t *testing.T) {
 		}
 	})
 }
+
+func TestFirstJobOfGroupNeedsNoSearch(t *testing.T) {
+	onBoth(t, func(t *testing.T, plain jobs) {
+		crowd(t, plain, 200)
+		ids := fillGroup(t, plain, "a", 2)
+		s := &watched{Store: plain.Store}
+		q := plain
+		q.Store = s
+		for i, id := range ids { // the second one gets the turn from the first
+			time.Sleep(time.Nanosecond)
+			s.rows.Store(0)
+			state, info, err := q.Job(t.Context(), id)
+			if state != queue.Ready || info.Value != fmt.Sprint("a", i) || err != nil || s.rows.Load() != 0 {
+				t.Errorf("job %d is %q, %+v, %v, after a search of %d rows", i, state, info, err, s.rows.Load())
+			}
+			must(t, q.Cancel(t.Context(), id))
+		}
+	})
+}

@@ -72,14 +72,22 @@ func noKeys(r kv.Range) kv.Compare {
 	}
 }
 
+// giveTurn returns the steps that give a job its group's turn, and make it ready. The turn holds the time
+// in the ready key, so that the job can be found by its ID.
+func giveTurn(id string) (turn, ready kv.Op) {
+	now := stamp(time.Now())
+	return kv.SetOp(turnKeys+id, []byte(now)), kv.SetOp(readyKey(now, id), nil)
+}
+
 // join gives a job the turn if that is free when own commits, and otherwise a place in the line.
 func join(own *kv.Tx, id string) error {
 	addStep := *hidden.Of(own)
 	return addStep(own, func(name string, n int) kv.Txn {
 		place := fmt.Sprintf("%s/%s/%05x", sortable(own.Revision()), name, n)
+		turn, ready := giveTurn(id)
 		return kv.Txn{
 			If:   []kv.Compare{noKeys(turnsOf(id))},
-			Then: []kv.Op{kv.SetOp(turnKeys+id, nil), kv.SetOp(waitingKey(id, 0), nil)},
+			Then: []kv.Op{turn, ready},
 			Else: []kv.Op{history{Since: time.Now().UnixMilli()}.setOp(lineKey(id, place))},
 		}
 	})
@@ -117,7 +125,7 @@ func (q Queue[T]) nextInLine(ctx context.Context, rest kv.Range, rev kv.Revision
 // is empty. It fails if that is no longer right, and a full store admits it. It is empty unless the job
 // still has the turn that it had at rev. A later one belongs to a job that was retried.
 func (q Queue[T]) handOver(ctx context.Context, id string, rev kv.Revision) (kv.Txn, error) {
-	turns, err := q.list(ctx, turnsOf(id), kv.AtLeast(rev))
+	turns, err := q.list(ctx, turnsOf(id), kv.AtLeast(rev), kv.KeysOnly())
 	own := slices.IndexFunc(turns, func(turn position) bool { return turn.id == id && turn.rev <= rev })
 	if own < 0 {
 		return kv.Txn{}, err
@@ -141,7 +149,8 @@ func (q Queue[T]) handOver(ctx context.Context, id string, rev kv.Revision) (kv.
 		return txn, err
 	}
 	txn.If = append(txn.If, kv.RevisionIs(next.key, next.rev))
-	return with(txn, kv.SetOp(turnKeys+next.id, nil), kv.TxnOp(next.leave(kv.SetOp(waitingKey(next.id, 0), nil)))), err
+	turn, ready := giveTurn(next.id)
+	return with(txn, turn, kv.TxnOp(next.leave(ready))), err
 }
 
 // alive returns a transaction that succeeds unless a job is gone or dead.

@@ -27,7 +27,7 @@ const (
 	latestKeys  = "latest/"                // + the same name; holds the ID of the latest job
 	movedKeys   = "moved/"                 // + ID; a hint with a TTL, which holds the key that Reschedule gave the job
 	uniqueKeys  = "unique/"                // + the beginning of an ID, and more; see mark.go
-	turnKeys    = "turns/"                 // + the ID of the job that has its group's turn; see group.go
+	turnKeys    = "turns/"                 // + the ID of the job that has its group's turn; holds when it became ready
 	lineKeys    = delayedKeys + "~"        // + the beginning of an ID + "/" + a place + "/" + never + "/" + ID
 	pausedKeys  = "paused/"                // alone for the queue; + the beginning of an ID for a group, and then holds its key
 )
@@ -47,11 +47,13 @@ const stampLayout = "20060102T150405.000000000"
 
 func stamp(t time.Time) string { return t.UTC().Format(stampLayout) }
 
+func readyKey(added, id string) string { return readyKeys + added + "/" + id }
+
 // waitingKey returns the key for a job that begins to wait at this moment. A job from Enqueue gets
 // firstKey instead, and one that may already have a waiting key needs nextKey.
 func waitingKey(id string, delay time.Duration) string {
 	if delay <= 0 {
-		return readyKeys + stamp(time.Now()) + "/" + id
+		return readyKey(stamp(time.Now()), id)
 	}
 	return delayedKeys + stamp(time.Now().Add(delay)) + "/" + id
 }
