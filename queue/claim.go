@@ -145,8 +145,9 @@ func (w *worker[T]) recoverFrom(failed *failedClaim) error {
 	err := failed.cause
 	tooLarge := errors.Is(err, kv.ErrTooLarge)
 	switch {
-	// Steps can contradict each other if a job exists twice, as after a copy.
-	case failed.piggybacks > 0 && (tooLarge || errors.Is(err, kv.ErrInvalidArgument)):
+	case failed.piggybacks > 0 && errors.Is(err, kv.ErrInvalidArgument):
+		return nil // steps can contradict each other if a job exists twice, as after a copy
+	case failed.piggybacks > 0 && tooLarge:
 		w.removals = failed.piggybacks / 2
 		return nil
 	case failed.jobs > 1 && tooLarge:

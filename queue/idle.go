@@ -128,6 +128,9 @@ func (w *worker[T]) idle(pending kv.Range, rev kv.Revision) ([]position, error) 
 			return due, nil
 		case len(due) > 0:
 			err = w.claimProspects(o, withoutTwins(due))
+			if len(changes) == cap(changes) { // the watch is behind, and each further claim would add to that
+				return nil, err
+			}
 		default:
 			err = w.awaitChange(o, changes, min(wait, valid))
 		}

@@ -3,6 +3,7 @@ package queue_test
 import (
 	"context"
 	"iter"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -110,4 +111,44 @@ func TestCallsPerJob(t *testing.T) {
 			})
 		})
 	}
+}
+
+// More changes arrive during each claim than the worker's buffer holds.
+func TestIdleWorkerDoesNotFallBehindItsWatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := queue.Queue[time.Time]{
+			Store:  replkvtest.Open(t),
+			Prefix: "q/",
+		}
+		add := func(n int, opts ...queue.Option) {
+			for range n {
+				_, err := q.Enqueue(t.Context(), time.Now(), opts...)
+				must(t, err)
+			}
+		}
+		add(30, queue.Delay(time.Hour))
+		worker := q
+		worker.Store = metered{q.Store, new(atomic.Int64)}
+		const jobs = 60
+		waits := make(chan time.Duration, jobs)
+		var wg sync.WaitGroup
+		t.Cleanup(wg.Wait)
+		wg.Go(func() {
+			worker.Work(t.Context(), jobs, func(_ context.Context, j *queue.Job[time.Time]) error {
+				waits <- time.Since(j.Value)
+				return nil
+			})
+		})
+		time.Sleep(time.Second)
+		for range jobs {
+			add(1)
+			add(50, queue.Delay(2*time.Hour))
+			time.Sleep(callTime / 4)
+		}
+		for i := range jobs {
+			if wait := <-waits; wait > 8*callTime {
+				t.Fatalf("job %d has waited for %v", i, wait)
+			}
+		}
+	})
 }
