@@ -16,13 +16,13 @@ import (
 // longer than it has to, and the request does not count in the lane's window, so it holds up no other Get.
 // A caller that needs a still later revision then waits in a request of its own.
 
-// errBehind is returned by reader.get if the caller has to wait for its revision on its own.
-var errBehind = errors.New("the member is behind")
+// errAlone is returned by reader.get if the caller has to send a request of its own.
+var errAlone = errors.New("no shared request has read the key")
 
 // askAgain takes over the Gets that sent has left without a result. Only a sender may call it.
 func (r *reader) askAgain(gets []*pendingGet, sent *request) {
 	if len(gets) < 2 {
-		reportBehind(gets)
+		sendAlone(gets)
 		return
 	}
 	r.mu.Lock()
@@ -34,13 +34,13 @@ func (r *reader) askAgain(gets []*pendingGet, sent *request) {
 		defer afterAllLeft(gets, cancel)()
 		read := &replkvv1.ReadOptions{Local: r.read.GetLocal(), AtLeast: int64(lowestRevision(gets))}
 		behind, _ := r.ask(ctx, gets, sent, read)
-		reportBehind(behind)
+		sendAlone(behind)
 	})
 }
 
-func reportBehind(gets []*pendingGet) {
+func sendAlone(gets []*pendingGet) {
 	for _, g := range gets {
-		g.done <- gotten{behind: true}
+		g.done <- gotten{alone: true}
 	}
 }
 

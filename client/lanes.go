@@ -94,7 +94,7 @@ func (l *lane) get(ctx context.Context, key string, o kv.ReadOptions) (kv.Item, 
 	ctx, cancel := l.c.deadline(ctx) // for all its requests together
 	defer cancel()
 	item, err := l.reader.get(ctx, key, o.AtLeast)
-	if err == errBehind {
+	if err == errAlone {
 		return l.c.getAlone(ctx, key, o)
 	}
 	return item, err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -85,7 +86,7 @@ func (g *getters) start(n int, value string, options func(caller int) []kv.GetOp
 			for range n {
 				item, err := g.client.Get(g.Context(), fmt.Sprint("k", i), options(i)...)
 				if err != nil || string(item.Value) != fmt.Sprint(value, i) {
-					g.Errorf("caller %d has got %q and %v, want %s", i, item.Value, err, value)
+					g.Errorf("caller %d has got %.20q and %v, want %.20s", i, item.Value, err, value)
 				}
 			}
 		})
@@ -241,5 +242,23 @@ func TestGetsWithManyStalenesses(t *testing.T) {
 		g.start(2, "old", func(i int) []kv.GetOption {
 			return []kv.GetOption{kv.MaxStaleness(time.Duration(1+i/2) * time.Second)}
 		})()
+	})
+}
+
+// A response has room for only a few of these values.
+func TestLargeValuesAreReadInParallel(t *testing.T) {
+	withGetters(t, func(g *getters) {
+		large := strings.Repeat("x", 200_000)
+		for i := range getterCount {
+			g.written[i] = g.set(g.client, i, large)
+		}
+		g.cluster.Quiesce()
+		for kind, options := range g.kinds() {
+			began := time.Now()
+			g.start(1, large, options)()
+			if took := time.Since(began); took > 4*getTime {
+				g.Errorf("%s: the Gets took %d round trips", kind, took/getTime)
+			}
+		}
 	})
 }
