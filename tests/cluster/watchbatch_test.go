@@ -27,6 +27,7 @@ type watchTap struct {
 	oneByOne   bool // clears with_earlier in the request
 
 	streams  int
+	events   int
 	messages int
 	combined int // messages with several revisions
 	largest  int // bytes of such a message
@@ -70,7 +71,8 @@ func (s *tappedWatch) RecvMsg(m any) error {
 	err := s.ClientStream.RecvMsg(m)
 	s.received++
 	s.tap.messages++
-	if msg := m.(*replkvv1.WatchResponse); len(msg.GetEarlier()) > 0 {
+	s.tap.events += len(m.(*replkvv1.WatchResponse).GetEvents())
+	if msg := m.(*replkvv1.WatchResponse); len(msg.GetEvents()) > 0 && msg.GetEvents()[0].GetRevision() != 0 {
 		s.tap.combined++
 		s.tap.largest = max(s.tap.largest, proto.Size(msg))
 	}
@@ -132,8 +134,9 @@ func TestWatchRevisionsShareMessages(t *testing.T) {
 			return tap
 		}
 		began := time.Now()
-		if tap := watch(watchTap{}); tap.messages > len(want)/5 || tap.largest > 32<<10 {
-			t.Errorf("%d changes: %+v", len(want), tap)
+		shared := watch(watchTap{})
+		if shared.messages > len(want)/5 || shared.largest > 32<<10 {
+			t.Errorf("%d changes: %+v", len(want), shared)
 		}
 		if took := time.Since(began); took > 0 {
 			t.Errorf("the watch has waited for %v", took)
@@ -141,8 +144,12 @@ func TestWatchRevisionsShareMessages(t *testing.T) {
 		if tap := watch(watchTap{breakAfter: 4}); tap.streams < 3 || tap.combined == 0 {
 			t.Errorf("with streams that break: %+v", tap)
 		}
-		if tap := watch(watchTap{oneByOne: true}); tap.combined > 0 {
-			t.Errorf("a client that has not asked for it has got several revisions in a message: %+v", tap)
+		single := watch(watchTap{oneByOne: true})
+		if single.combined > 0 {
+			t.Errorf("a client that has not asked for it has got several revisions in a message: %+v", single)
+		}
+		if shared.events != single.events {
+			t.Errorf("an interceptor has seen %d of %d events", shared.events, single.events)
 		}
 	})
 }
@@ -158,7 +165,8 @@ func TestSlowLoopOverSharedMessage(t *testing.T) {
 		var got []replkv.Revision
 		var ended error
 		for change, err := range tap.client(t, c).Watch(ctx, replkv.All(), replkv.AfterRevision(1)) {
-			if ended = err; err != nil {
+			ended = err
+			if err != nil {
 				break
 			}
 			got = append(got, change.Revision)

@@ -47,8 +47,8 @@ var ofWatches = []mutant{
 	{
 		name: "a message with several revisions lacks the first",
 		file: "internal/serve/service/watch.go",
-		old:  "msg.Earlier = all[:last]",
-		new:  "msg.Earlier = all[1:last]",
+		old:  "if i < last {",
+		new:  "if 0 < i && i < last {",
 		by:   trial{seed: 11, why: watched},
 	},
 	{
