@@ -61,7 +61,11 @@ func (w *worker[T]) claimAlone(p position) error {
 	if !res.Succeeded || age > wait { // a job that has run for so long is unlikely to end in time
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(w.intake, wait)
+	until := w.intake
+	if w.lease == 0 { // its intake ends after leaselessShift, and the next worker would fill the slots again
+		until = w.taking
+	}
+	ctx, cancel := context.WithTimeout(until, wait)
 	defer cancel()
 	if w.awaitRoom(ctx, w.slots) == 0 {
 		return nil

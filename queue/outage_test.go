@@ -225,6 +225,44 @@ func TestSuspectAmongBusyWorkers(t *testing.T) {
 	}
 }
 
+// A worker without a lease is replaced every few seconds, which is shorter than the other jobs take.
+func TestSuspectRunsWithoutLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var refusals atomic.Int64
+		refusals.Store(1 << 40)
+		q := jobs{
+			Store:  overloadedGrants{replkvtest.Open(t), &refusals},
+			Prefix: "q/",
+		}
+		fill(t, q, 100, 0)
+		var running, neighbours atomic.Int32
+		neighbours.Store(-1)
+		work(t, q, 4, func(ctx context.Context, j *job) error {
+			defer running.Add(-1)
+			others := running.Add(1) - 1
+			if j.ID == "SUSPECT" {
+				neighbours.Store(others)
+				return nil
+			}
+			select {
+			case <-time.After(time.Duration(10+4*others) * time.Second):
+			case <-ctx.Done():
+			}
+			return nil
+		})
+		time.Sleep(5 * time.Second)
+		_, err := q.Store.Txn(t.Context(), kv.Txn{Then: []kv.Op{
+			kv.SetOp("q/values/SUSPECT", []byte(`""`)),
+			kv.SetOp("q/waiting/ready/19990101T000000.000000000/SUSPECT", []byte(`{"attempts":2,"alone":true}`)),
+		}})
+		must(t, err)
+		time.Sleep(time.Minute)
+		if n := neighbours.Load(); n != 0 {
+			t.Errorf("the suspect had %d neighbours; -1 means that it has not run", n)
+		}
+	})
+}
+
 func TestPostpone(t *testing.T) {
 	onBoth(t, func(t *testing.T, q jobs) {
 		d := newDiary()
