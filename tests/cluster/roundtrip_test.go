@@ -129,7 +129,7 @@ func TestRoundTripsOfCalls(t *testing.T) {
 				"Get":     {[3]time.Duration{r, r, 2 * r}, func() (any, error) { return db.Get(ctx, "k") }},
 				"Set":     {[3]time.Duration{r + s, 2*r + s, 2*r + s}, func() (any, error) { return db.Set(ctx, "k", nil) }},
 				"Enqueue": {[3]time.Duration{r + s, 2*r + s, 2*r + s}, func() (any, error) { return queue.Queue[int]{Store: db, Prefix: "q/"}.Enqueue(ctx, 1) }},
-				"Update": {[3]time.Duration{2*r + s, 3*r + s, 5*r + s}, func() (any, error) {
+				"Update": {[3]time.Duration{2*r + s, 3*r + s, 4*r + s}, func() (any, error) {
 					return db.Update(ctx, func(tx *kv.Tx) error {
 						if _, err := tx.Get("k"); err != nil {
 							return err

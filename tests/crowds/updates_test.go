@@ -346,3 +346,22 @@ func TestShutdownDoesNotWaitForTheLine(t *testing.T) {
 		}
 	})
 }
+
+// The writer commits once in two round trips, and never loses, so there is no line.
+func TestReaderOfBusyKeyDoesNotStarve(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFront(t, 20*time.Millisecond)
+		f.serve("store", replkvtest.Open(t))
+		r := contest(t, f.clients(2, "store"), 400*f.trip, func(tx *replkv.Tx, caller int) error {
+			if caller == 0 {
+				return increment(tx, caller)
+			}
+			_, err := tx.GetMany("hot")
+			time.Sleep(f.trip / 10) // or it would stay in step with the writer
+			return errors.Join(err, tx.Set("copy", nil))
+		})
+		if r.updates[1] < 20 {
+			t.Errorf("Updates of the writer and the reader: %v", r.updates)
+		}
+	})
+}

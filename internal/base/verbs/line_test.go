@@ -152,7 +152,7 @@ func TestLineLeavesGapForOutsiders(t *testing.T) {
 		lt.want("a1")
 		lose()
 		lt.Applied(holderTxn(1), true, 1)
-		for range commitsInGap {
+		for range CommitsInGap {
 			lt.want()
 			lt.Applied(outsiderTxn(1), true, 1)
 		}
