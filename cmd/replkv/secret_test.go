@@ -33,6 +33,7 @@ func listenLocally(t *testing.T) (net.Listener, string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(func() { l.Close() }) // also keeps the garbage collector from closing it
 	return l, l.Addr().String()
 }
 
