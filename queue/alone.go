@@ -67,11 +67,10 @@ func (w *worker[T]) claimAlone(p position) error {
 	}
 	ctx, cancel := context.WithTimeout(until, wait)
 	defer cancel()
-	if w.awaitRoom(ctx, w.slots) == 0 {
-		return nil
+	if w.awaitRoom(ctx, w.slots) > 0 {
+		w.suspect = &aside
 	}
-	_, err = w.claim([]position{aside}, false)
-	return err
+	return nil
 }
 
 // beforeAlone returns the jobs up to the first one that must run alone.

@@ -40,6 +40,10 @@ func (w *worker[T]) takeJobs() error {
 	if n == 0 {
 		return nil
 	}
+	if suspect := w.suspect; suspect != nil {
+		w.suspect = nil
+		return w.claimAlone(*suspect)
+	}
 	// A stale read saves a round trip, and does no harm: claims have conditions, and the watch
 	// begins at rev.
 	rev := w.seen

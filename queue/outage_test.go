@@ -226,7 +226,11 @@ func TestSuspectAmongBusyWorkers(t *testing.T) {
 }
 
 // A worker without a lease is replaced every few seconds, which is shorter than the other jobs take.
-func TestSuspectRunsWithoutLease(t *testing.T) {
+func TestSuspectRunsWithoutLease(t *testing.T) { suspectAtLimitOfLeases(t, false) }
+
+func TestSuspectGetsLeaseAfterItsWait(t *testing.T) { suspectAtLimitOfLeases(t, true) }
+
+func suspectAtLimitOfLeases(t *testing.T, recovers bool) {
 	synctest.Test(t, func(t *testing.T) {
 		var refusals atomic.Int64
 		refusals.Store(1 << 40)
@@ -242,6 +246,9 @@ func TestSuspectRunsWithoutLease(t *testing.T) {
 			others := running.Add(1) - 1
 			if j.ID == "SUSPECT" {
 				neighbours.Store(others)
+				if n, err := q.Counts(ctx); (n.Running == 1) != recovers || err != nil {
+					t.Errorf("while the suspect runs, the counts are %+v, %v", n, err)
+				}
 				return nil
 			}
 			select {
@@ -256,6 +263,10 @@ func TestSuspectRunsWithoutLease(t *testing.T) {
 			kv.SetOp("q/waiting/ready/19990101T000000.000000000/SUSPECT", []byte(`{"attempts":2,"alone":true}`)),
 		}})
 		must(t, err)
+		time.Sleep(10 * time.Second) // the worker is waiting for the other jobs
+		if recovers {
+			refusals.Store(0)
+		}
 		time.Sleep(time.Minute)
 		if n := neighbours.Load(); n != 0 {
 			t.Errorf("the suspect had %d neighbours; -1 means that it has not run", n)

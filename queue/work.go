@@ -114,6 +114,9 @@ type crew[T any] struct {
 	workers sync.WaitGroup
 	// overloads is how many grants in a row have failed with kv.ErrOverloaded. Only shift uses it.
 	overloads int
+	// suspect is a job for which the slots have been emptied, or nil. The next dispatch claims it. That may
+	// be the next worker's, which may have got a lease.
+	suspect *position
 	// lapsed is set when a lease could not be renewed, until the next worker has begun.
 	lapsed atomic.Bool
 
