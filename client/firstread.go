@@ -20,7 +20,7 @@ import (
 // key that is read ahead may be forbidden, or the items may exceed the limits of a Txn. So if the
 // first read fails, the snapshot asks for the revision, and repeats the read like any later one.
 
-// deferredSnapshot is the snapshot of a run that has no revision to begin with. Its rev is 0 until it has chosen one.
+// deferredSnapshot is the snapshot of an Update's first run. Its rev is 0 until it has chosen one.
 type deferredSnapshot struct {
 	*snapshot
 	ctx context.Context // of the Update
@@ -54,17 +54,11 @@ func (d *deferredSnapshot) fallBack(err error) {
 	d.askRevision()
 }
 
-// choosesAt reports whether a read that begins at key is to choose the revision.
-func (d *deferredSnapshot) choosesAt(key string) bool {
-	if d.undecided() && d.c.lined.take(key) {
-		d.askRevision()
-	}
-	return d.undecided()
-}
-
 func (d *deferredSnapshot) Get(ctx context.Context, key string) (kv.Item, error) {
-	if d.choosesAt(key) {
-		if err := d.getFirst(ctx, readat.LoopOf(ctx).FirstBatch(key)); err != nil {
+	if d.undecided() {
+		if keys := readat.LoopOf(ctx).FirstBatch(key); d.c.rewrites.hasAny(keys...) {
+			d.askRevision()
+		} else if err := d.getFirst(ctx, keys); err != nil {
 			d.fallBack(err)
 		}
 	}
@@ -115,8 +109,10 @@ func (c *Client) getWithRevision(ctx context.Context, keys []string) (*replkvv1.
 
 func (d *deferredSnapshot) Scan(ctx context.Context, r kv.Range, o kv.ScanOptions) iter.Seq2[kv.Item, error] {
 	return func(yield func(kv.Item, error) bool) {
-		from, _, _ := r.Bounds()
-		if d.choosesAt(from) && d.scanFirst(ctx, r, o, yield) {
+		if first, _, _ := r.Bounds(); d.undecided() && d.c.rewrites.hasAny(first) {
+			d.askRevision()
+		}
+		if d.undecided() && d.scanFirst(ctx, r, o, yield) {
 			return
 		}
 		if d.err != nil {

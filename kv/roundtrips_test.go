@@ -79,6 +79,7 @@ func TestRoundTrips(t *testing.T) {
 			if got := int(time.Since(last).Round(trip) / trip); got != want || err != nil {
 				t.Errorf("%s took %d round trips and returned %v, want %d and nil", call, got, err, want)
 			}
+			time.Sleep(2 * trip) // the next call may rewrite the same key
 			last = time.Now()
 		}
 		took(1, "Get", errOnly(c.Get(ctx, "a")))
@@ -95,6 +96,8 @@ func TestRoundTrips(t *testing.T) {
 			return errOnly(c.Update(ctx, func(tx *kv.Tx) error { return errors.Join(read(tx), tx.Set("a", nil)) }))
 		}
 		took(2, "Update", update(func(tx *kv.Tx) error { return errOnly(tx.Get("a")) }))
+		rewrite := func(tx *kv.Tx) error { return errOnly(tx.Get("a")) }
+		took(2+3, "two Updates of one key without a pause", errors.Join(update(rewrite), update(rewrite)))
 		took(2, "Update of a new key", update(func(tx *kv.Tx) error { return errOnly(tx.Add("new", 1)) }))
 		took(2, "Update with GetMany", update(func(tx *kv.Tx) error { return errOnly(tx.GetMany(keys[:32]...)) }))
 		took(2, "Update with Scan", update(func(tx *kv.Tx) error { return yields(5, tx.Scan(kv.Between(keys[0], keys[5]))) }))

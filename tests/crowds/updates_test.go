@@ -347,21 +347,43 @@ func TestShutdownDoesNotWaitForTheLine(t *testing.T) {
 	})
 }
 
-// The writer commits once in two round trips, and never loses, so there is no line.
-func TestReaderOfBusyKeyDoesNotStarve(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newFront(t, 20*time.Millisecond)
-		f.serve("store", replkvtest.Open(t))
-		r := contest(t, f.clients(2, "store"), 400*f.trip, func(tx *replkv.Tx, caller int) error {
-			if caller == 0 {
-				return increment(tx, caller)
-			}
-			_, err := tx.GetMany("hot")
-			time.Sleep(f.trip / 10) // or it would stay in step with the writer
-			return errors.Join(err, tx.Set("copy", nil))
-		})
-		if r.updates[1] < 20 {
-			t.Errorf("Updates of the writer and the reader: %v", r.updates)
+// A client that rewrites a key without a pause never loses, so no line slows it down.
+func TestBusyClientStarvesNoOther(t *testing.T) {
+	copyHot := func(tx *replkv.Tx, _ int) error {
+		return errors.Join(errOf(tx.GetMany("hot")), tx.Set("copy", nil))
+	}
+	scanFirst := func(tx *replkv.Tx, caller int) error {
+		for _, err := range tx.Scan(replkv.Prefix("h")) {
+			must(t, err)
 		}
-	})
+		return increment(tx, caller)
+	}
+	for name, c := range map[string]struct {
+		busy   change
+		other  change
+		server []grpc.ServerOption
+	}{
+		"a writer":               {increment, increment, nil},
+		"a writer without turns": {increment, increment, []grpc.ServerOption{withoutTurns(new(atomic.Int64))}},
+		"a reader":               {increment, copyHot, nil},
+		"a reader beside scans":  {scanFirst, copyHot, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFront(t, 100*time.Millisecond)
+				f.serve("store", replkvtest.Open(t), c.server...)
+				stores := f.clients(2, "store")
+				must(t, errOf(stores[0].Set(t.Context(), "hot", []byte("0"))))
+				var busy sync.WaitGroup
+				defer busy.Wait()
+				busy.Go(func() { contest(t, stores[:1], 200*f.trip, c.busy) })
+				for i := range 12 { // each begins at another point of the busy client's cycle
+					time.Sleep(5*f.trip + time.Duration(i)*f.trip/4)
+					if r := contest(t, stores[1:], 0, c.other); r.runs > maxRuns {
+						t.Fatalf("Update %d has run %.0f times", i, r.runs)
+					}
+				}
+			})
+		})
+	}
 }

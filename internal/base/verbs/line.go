@@ -40,9 +40,9 @@ const (
 	// lossesBeforeGap is how often transactions outside a line lose before it leaves a gap. It is
 	// above the losses of the few Updates that are on their way into the line at any moment.
 	lossesBeforeGap = 8
-	// CommitsInGap is how many commits end a gap. The Updates that are on their way into the line
+	// commitsInGap is how many commits end a gap. The Updates that are on their way into the line
 	// often make the first ones.
-	CommitsInGap = 4
+	commitsInGap = 4
 )
 
 // Lines has a line for each key that Updates wait for.
@@ -214,7 +214,7 @@ func (ls *Lines) outsiderAppliedLocked(l *line, succeeded bool) {
 	}
 	l.unusedGaps = 0
 	l.gapCommits++
-	if l.gapCommits < CommitsInGap {
+	if l.gapCommits < commitsInGap {
 		ls.limitLocked(l, lastPause)
 		return
 	}

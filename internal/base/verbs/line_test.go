@@ -152,7 +152,7 @@ func TestLineLeavesGapForOutsiders(t *testing.T) {
 		lt.want("a1")
 		lose()
 		lt.Applied(holderTxn(1), true, 1)
-		for range CommitsInGap {
+		for range commitsInGap {
 			lt.want()
 			lt.Applied(outsiderTxn(1), true, 1)
 		}
@@ -208,7 +208,7 @@ func TestUpdateAsksForContendedKey(t *testing.T) {
 			var changed kv.Revision
 			store := Store{Txn: s.Txn, Line: line}
 			store.Begin = func(ctx context.Context, after kv.Revision) (kv.Snapshot, func(), error) {
-				if after != 0 && after < changed { // 0 asks for the newest revision
+				if after < changed {
 					t.Errorf("a run may begin at revision %d, after a loss to %d", after, changed)
 				}
 				return s.Begin(ctx, after)
