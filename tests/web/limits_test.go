@@ -151,6 +151,7 @@ func TestSlowClientsKeepTheirRoom(t *testing.T) {
 				}
 			})
 		}
+		c.stall(writing) // a new client may try the lane for fast ones, and then does not wait
 		first := c.stall(writing)
 		for range mostWaiting {
 			c.stall(writing)
@@ -159,6 +160,7 @@ func TestSlowClientsKeepTheirRoom(t *testing.T) {
 		if status := first.status(); status != 429 || time.Since(began) > time.Second {
 			c.t.Errorf("the oldest of too many waiting uploads has got %d after %v", status, time.Since(began))
 		}
+		c.client.CloseIdleConnections() // this one has been fast, and so would not wait either
 		c.want(429, notDone+`"OVERLOADED"`, "PUT /v1/keys/large", large, "Expect", "100-continue")
 		slow.Wait()
 		c.want(200, "", "PUT /v1/keys/large", large)
