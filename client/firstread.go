@@ -56,9 +56,7 @@ func (d *deferredSnapshot) fallBack(err error) {
 
 func (d *deferredSnapshot) Get(ctx context.Context, key string) (kv.Item, error) {
 	if d.undecided() {
-		if keys := readat.LoopOf(ctx).FirstBatch(key); d.c.rewrites.hasAny(keys...) {
-			d.askRevision()
-		} else if err := d.getFirst(ctx, keys); err != nil {
+		if err := d.getFirst(ctx, readat.LoopOf(ctx).FirstBatch(key)); err != nil {
 			d.fallBack(err)
 		}
 	}
@@ -109,9 +107,6 @@ func (c *Client) getWithRevision(ctx context.Context, keys []string) (*replkvv1.
 
 func (d *deferredSnapshot) Scan(ctx context.Context, r kv.Range, o kv.ScanOptions) iter.Seq2[kv.Item, error] {
 	return func(yield func(kv.Item, error) bool) {
-		if first, _, _ := r.Bounds(); d.undecided() && d.c.rewrites.hasAny(first) {
-			d.askRevision()
-		}
 		if d.undecided() && d.scanFirst(ctx, r, o, yield) {
 			return
 		}

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"context"
 	"hash/maphash"
 	"slices"
 	"sync"
@@ -12,68 +11,75 @@ import (
 
 // This file keeps a client that updates a key without a pause from starving other clients.
 //
-// An Update that has lost needs two round trips in which nobody commits. If the first read chose the
-// revision, such a client would commit every two round trips. It would never lose, and so never wait for a
-// turn. So an Update asks for its revision if it begins with a key that the client has just rewritten.
-// A pause of one round trip would do as well, so "just" means the time that the commit has taken.
+// An Update that has lost needs as much time without a commit as it takes to read and commit. If the first
+// read chose the revision, a busy client with the same function would never leave that much. It would never
+// lose either, and so never wait for a turn. So while a client rewrites a key without a pause, its Updates ask
+// for their revision first. A pause is anything longer than a commit takes, which is about as long as that request.
 
-// maxRewrites limits the keys that are noted for each list of a commit.
+// maxRewrites limits the operations, and the conditions, that are noted for a commit.
 const maxRewrites = 64
 
-// rewrites has the keys that a client's latest Updates have written, and the first keys of their scans.
-// A key replaces another with the same place.
+// rewrites notices that a client's Updates write a key, or into a scanned range, without a pause.
 type rewrites struct {
-	mu     sync.Mutex // protects recent
-	recent [256]rewrite
+	mu sync.Mutex // protects the fields below
+	// recent has the latest keys, by their hashes. A key replaces another with the same place.
+	recent [256]recentWrite
+	until  time.Time // Updates that begin before this time continue a rewrite
 }
 
-type rewrite struct {
+type recentWrite struct {
 	hash  uint64
 	until time.Time
 }
 
 var rewriteSeed = maphash.MakeSeed()
 
-// commit runs the transaction of an Update, and notes its keys.
-func (c *Client) commit(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
-	began := time.Now()
-	res, err := c.Txn(ctx, t)
-	if res.Succeeded && len(t.If) > 0 {
-		c.rewrites.note(&t, time.Now().Add(time.Since(began)))
-	}
-	return res, err
+// ongoing reports whether an Update that begins now must ask for its revision.
+func (r *rewrites) ongoing() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return time.Now().Before(r.until)
 }
 
-func (r *rewrites) note(t *kv.Txn, until time.Time) {
-	add := func(keys kv.Range) {
-		first, _, _ := keys.Bounds()
-		hash := maphash.String(rewriteSeed, first)
-		*r.place(hash) = rewrite{
+// note records that an Update has just committed t. began is when the Update began, and sent when its commit did.
+func (r *rewrites) note(t *kv.Txn, began, sent time.Time) {
+	until := time.Now().Add(time.Since(sent))
+	hashes := writtenHashes(t)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, hash := range hashes {
+		if last := r.place(hash); last.hash == hash && began.Before(last.until) {
+			r.until = until
+		}
+	}
+	for _, hash := range hashes { // only now, because a key may occur twice
+		*r.place(hash) = recentWrite{
 			hash:  hash,
 			until: until,
 		}
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, op := range t.Then[:min(len(t.Then), maxRewrites)] {
-		add(op.Range)
-	}
-	for _, c := range t.If[:min(len(t.If), maxRewrites)] {
-		if _, single := c.Range.Single(); !single {
-			add(c.Range)
-		}
-	}
 }
 
-func (r *rewrites) place(hash uint64) *rewrite { return &r.recent[hash%uint64(len(r.recent))] }
+func (r *rewrites) place(hash uint64) *recentWrite { return &r.recent[hash%uint64(len(r.recent))] }
 
-// hasAny reports whether one of the keys has just been rewritten.
-func (r *rewrites) hasAny(keys ...string) bool {
-	now := time.Now()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return slices.ContainsFunc(keys, func(key string) bool {
-		hash := maphash.String(rewriteSeed, key)
-		return r.place(hash).hash == hash && now.Before(r.place(hash).until)
-	})
+// writtenHashes returns the hashes of the keys that t writes, and of the first keys of the scans that it writes into.
+func writtenHashes(t *kv.Txn) []uint64 {
+	writes := t.Then[:min(len(t.Then), maxRewrites)]
+	hashes := make([]uint64, 0, len(writes))
+	for i := range writes {
+		if key, single := writes[i].Range.Single(); single {
+			hashes = append(hashes, maphash.String(rewriteSeed, key))
+		}
+	}
+	for _, c := range t.If[:min(len(t.If), maxRewrites)] {
+		inside := func(op kv.Op) bool {
+			key, single := op.Range.Single()
+			return single && c.Range.Contains(key)
+		}
+		if _, single := c.Range.Single(); !single && slices.ContainsFunc(writes, inside) {
+			first, _, _ := c.Range.Bounds()
+			hashes = append(hashes, maphash.String(rewriteSeed, first))
+		}
+	}
+	return hashes
 }

@@ -97,7 +97,7 @@ func TestRoundTrips(t *testing.T) {
 		}
 		took(2, "Update", update(func(tx *kv.Tx) error { return errOnly(tx.Get("a")) }))
 		rewrite := func(tx *kv.Tx) error { return errOnly(tx.Get("a")) }
-		took(2+3, "two Updates of one key without a pause", errors.Join(update(rewrite), update(rewrite)))
+		took(2+2+3, "three Updates of one key without a pause", errors.Join(update(rewrite), update(rewrite), update(rewrite)))
 		took(2, "Update of a new key", update(func(tx *kv.Tx) error { return errOnly(tx.Add("new", 1)) }))
 		took(2, "Update with GetMany", update(func(tx *kv.Tx) error { return errOnly(tx.GetMany(keys[:32]...)) }))
 		took(2, "Update with Scan", update(func(tx *kv.Tx) error { return yields(5, tx.Scan(kv.Between(keys[0], keys[5]))) }))

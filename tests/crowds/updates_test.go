@@ -352,6 +352,9 @@ func TestBusyClientStarvesNoOther(t *testing.T) {
 	copyHot := func(tx *replkv.Tx, _ int) error {
 		return errors.Join(errOf(tx.GetMany("hot")), tx.Set("copy", nil))
 	}
+	configFirst := func(tx *replkv.Tx, caller int) error {
+		return errors.Join(errOf(tx.GetMany("config")), increment(tx, caller))
+	}
 	scanFirst := func(tx *replkv.Tx, caller int) error {
 		for _, err := range tx.Scan(replkv.Prefix("h")) {
 			must(t, err)
@@ -363,10 +366,11 @@ func TestBusyClientStarvesNoOther(t *testing.T) {
 		other  change
 		server []grpc.ServerOption
 	}{
-		"a writer":               {increment, increment, nil},
-		"a writer without turns": {increment, increment, []grpc.ServerOption{withoutTurns(new(atomic.Int64))}},
-		"a reader":               {increment, copyHot, nil},
-		"a reader beside scans":  {scanFirst, copyHot, nil},
+		"a writer":                {increment, increment, nil},
+		"a writer without turns":  {increment, increment, []grpc.ServerOption{withoutTurns(new(atomic.Int64))}},
+		"another key comes first": {configFirst, configFirst, nil},
+		"a reader":                {increment, copyHot, nil},
+		"a reader beside scans":   {scanFirst, copyHot, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -376,7 +380,7 @@ func TestBusyClientStarvesNoOther(t *testing.T) {
 				must(t, errOf(stores[0].Set(t.Context(), "hot", []byte("0"))))
 				var busy sync.WaitGroup
 				defer busy.Wait()
-				busy.Go(func() { contest(t, stores[:1], 200*f.trip, c.busy) })
+				busy.Go(func() { contest(t, stores[:1], 250*f.trip, c.busy) })
 				for i := range 12 { // each begins at another point of the busy client's cycle
 					time.Sleep(5*f.trip + time.Duration(i)*f.trip/4)
 					if r := contest(t, stores[1:], 0, c.other); r.runs > maxRuns {
