@@ -20,7 +20,7 @@ import (
 // key that is read ahead may be forbidden, or the items may exceed the limits of a Txn. So if the
 // first read fails, the snapshot asks for the revision, and repeats the read like any later one.
 
-// deferredSnapshot is the snapshot of an Update's first run. Its rev is 0 until it has chosen one.
+// deferredSnapshot is the snapshot of a run that has no revision to begin with. Its rev is 0 until it has chosen one.
 type deferredSnapshot struct {
 	*snapshot
 	ctx context.Context // of the Update

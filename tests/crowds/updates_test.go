@@ -391,3 +391,26 @@ func TestBusyClientStarvesNoOther(t *testing.T) {
 		})
 	}
 }
+
+// The busy client writes another key each time, so it commits every two round trips.
+func TestScanBesideBusyInserts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFront(t, clientTrip)
+		f.serve("store", replkvtest.Open(t))
+		inserts := 0
+		r := contest(t, f.clients(2, "store"), 200*f.trip, func(tx *replkv.Tx, caller int) error {
+			if caller == 0 {
+				inserts++
+				return errOf(tx.Add(fmt.Sprint("orders/", inserts), 1))
+			}
+			time.Sleep(f.trip / 10) // the two would otherwise stay in step
+			for _, err := range tx.Scan(replkv.Prefix("orders/"), replkv.Limit(1000)) {
+				must(t, err)
+			}
+			return tx.Set("total", nil)
+		})
+		if r.updates[1] < 5 { // a caller that starves makes one Update
+			t.Errorf("Updates of the busy client and of the other: %v", r.updates)
+		}
+	})
+}

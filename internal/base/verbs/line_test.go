@@ -208,7 +208,7 @@ func TestUpdateAsksForContendedKey(t *testing.T) {
 			var changed kv.Revision
 			store := Store{Txn: s.Txn, Line: line}
 			store.Begin = func(ctx context.Context, after kv.Revision) (kv.Snapshot, func(), error) {
-				if after < changed {
+				if after != 0 && after < changed { // 0 asks for the newest revision
 					t.Errorf("a run may begin at revision %d, after a loss to %d", after, changed)
 				}
 				return s.Begin(ctx, after)

@@ -72,18 +72,30 @@ func newLoser(line Line, snapshot kv.Revision) *loser {
 	}
 }
 
-// begin is called before each further run.
-func (l *loser) begin(snap kv.Snapshot) {
+// begin is called before each further run. at is the revision of snap, or 0 if that is Deferred.
+func (l *loser) begin(snap kv.Snapshot, at kv.Revision) {
 	if l == nil {
 		return
 	}
 	l.began = time.Now()
-	l.snapshot = snap.Revision()
+	l.snapshot = at
 	l.changed = l.changed[:0]
 	l.scans = l.scans[:0]
 	if k, ok := snap.(Keeper); ok && l.turn.Item.Key != "" && l.turn.Revision == l.snapshot {
 		k.Keep(l.turn.Item)
 	}
+}
+
+// noteRevision records the revision at which the run has read. rev is 0 if it has read nothing.
+func (l *loser) noteRevision(rev kv.Revision) {
+	if l != nil && rev != 0 {
+		l.snapshot = rev
+	}
+}
+
+// onlyReads reports whether txn has lost because of keys that it does not write. It then gets no turn.
+func (l *loser) onlyReads(txn *kv.Txn) bool {
+	return l != nil && txn != nil && l.contended(txn) == ""
 }
 
 // noteGot records the result of a Get.
