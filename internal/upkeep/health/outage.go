@@ -21,6 +21,7 @@ const (
 func LogOutages(ctx context.Context, m Member, timeout time.Duration, log *slog.Logger) {
 	var lost, due time.Time // zero while there is a leader
 	logged := false
+	joined := false // whether the member belonged to a cluster at the time lost
 	for ctx.Err() == nil {
 		leader, changed := m.Leader()
 		var next <-chan time.Time
@@ -30,7 +31,8 @@ func LogOutages(ctx context.Context, m Member, timeout time.Duration, log *slog.
 				log.Info("the cluster has a leader again", "leader", leader)
 			}
 			lost, logged = time.Time{}, false
-		case lost.IsZero():
+		case lost.IsZero(), !joined: // waiting for the other members of a new cluster is no outage
+			joined = len(m.Facts().Members) > 0
 			lost = time.Now()
 			due = lost.Add(timeouts.Outage.Of(timeout))
 		case !time.Now().Before(due):
@@ -48,7 +50,7 @@ func LogOutages(ctx context.Context, m Member, timeout time.Duration, log *slog.
 	}
 }
 
-// logOutage returns false for a member that has not joined a cluster yet, because that is logged
+// logOutage returns false for a member that belongs to no cluster, because that is logged
 // elsewhere.
 func logOutage(f *Facts, lost time.Duration, log *slog.Logger) bool {
 	v := f.voters()
