@@ -1,6 +1,7 @@
 package replkv
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -114,13 +115,20 @@ type MemberStatus struct {
 	// Down is true if the member does not answer the leader. A follower knows this from the leader.
 	// Without a leader, it is true if the member has not answered this one's latest request.
 	Down bool
+	// Up is true if the member is known to answer the leader. Both Up and Down are false until a new
+	// leader has heard from the member, or has given up on it. Without a leader, Up is false.
+	Up bool
+	// Stopping is true if the member has announced its Shutdown to this one, and has not been heard to
+	// start since.
+	Stopping bool
 	// LastError is the error from the most recent request to this member, or nil if it succeeded.
 	LastError error
 	// LastContact is when the member last responded to a request from this one. It is zero if it has
 	// not responded since Open, and the current time for this member itself.
 	LastContact time.Time
 	// MatchIndex is the index of the newest log entry that the member is known to have, and Lag is how
-	// many entries it is missing. Both are set only on the leader.
+	// many entries it may be missing. Both are set only on the leader. Until the member has accepted
+	// entries from this leader, MatchIndex is 0, and Lag is therefore the whole log.
 	MatchIndex, Lag uint64
 	// Version and NewestFormat are as in Status, as the member has last reported them. They are zero if
 	// it has not been heard from since Open.
@@ -194,6 +202,7 @@ func (db *DB) status() (Status, *health.Facts) {
 		n := db.group.Peer(string(m.ID))
 		row := MemberStatus{
 			Member:       Member{ID: string(m.ID), Addr: string(m.Address), Nonvoter: m.Suffrage != raft.Voter},
+			Stopping:     n.Stopping,
 			LastError:    n.Err,
 			LastContact:  n.Contact,
 			Version:      n.Release.Version,
@@ -223,6 +232,7 @@ func (db *DB) status() (Status, *health.Facts) {
 	f := db.facts(&s, db.peerFacts(members))
 	for i := range s.Members {
 		s.Members[i].Down = f.Down(&f.Members[i])
+		s.Members[i].Up = s.LeaderID != "" && slices.Contains(f.Leader.Up, s.Members[i].ID)
 	}
 	s.ProcessorWait = db.busy.Latency()
 	v := health.Judge(f)

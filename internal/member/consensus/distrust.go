@@ -92,16 +92,25 @@ func (d *distrust) takes(n timeouts.Multiple) time.Duration {
 }
 
 // run probes a new leader at once, then once per election timeout, and more often while it has a
-// fault.
+// fault or has not heard from all voters yet.
 func (d *distrust) run() {
 	for ctx := d.node.cfg.Ctx; ctx.Err() == nil; {
 		pause := d.takes(1)
-		if !d.faultySince.IsZero() {
+		if !d.faultySince.IsZero() || d.awaitsVoter() {
 			pause = d.takes(timeouts.Round)
 		}
 		wait.Pause(ctx, d.node.Leadership().Done(), pause)
 		d.check()
 	}
+}
+
+// awaitsVoter reports whether the leader has listed the members that are up, and a voter is neither
+// up nor down.
+func (d *distrust) awaitsVoter() bool {
+	r := d.node.LeaderReport()
+	return len(r.Up) > 0 && slices.ContainsFunc(d.node.Voters(), func(v raft.Server) bool {
+		return !slices.Contains(r.Up, string(v.ID)) && !slices.Contains(r.Down, string(v.ID))
+	})
 }
 
 func (d *distrust) check() {

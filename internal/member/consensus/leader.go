@@ -113,7 +113,7 @@ func (w *leaderWatch) changed(before, now string, oldTerm, term uint64) {
 	case now == "" && before == self:
 		e.Reason = "this member is no longer the leader: it lost contact with a quorum, or another member was elected"
 	case now == "" && before == "":
-		e.Reason = "there is no leader in this term yet"
+		e.Reason = "no member has won the election yet"
 	case now == "":
 		e.Reason = "lost contact with the leader " + before
 	case now == self && asked:
@@ -124,6 +124,8 @@ func (w *leaderWatch) changed(before, now string, oldTerm, term uint64) {
 		e.Reason = "elected because there was no leader yet"
 	case now == self:
 		e.Reason = fmt.Sprintf("elected after the leader of term %d timed out", oldTerm)
+	case w.led.LeaderID == "": // the election may have been long ago
+		e.Reason = "this is the first leader since this member started"
 	case before == "" || before == now:
 		e.Reason = now + " was elected"
 	default:

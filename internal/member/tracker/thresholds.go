@@ -31,8 +31,14 @@ func (p Peer) Down(now time.Time, timeout time.Duration) bool {
 	return !p.Follows(now, timeout) && (quiet || (!p.Full && p.failedBefore(now, timeout)))
 }
 
+// Up reports whether the peer has answered this leader, and is not down. While a new leader gives a
+// peer time, the peer is neither up nor down.
+func (p Peer) Up(now time.Time, timeout time.Duration) bool {
+	return !p.Down(now, timeout) && (p.Matched > 0 || !p.Follows(now, timeout) || p.Contact.After(p.Followed))
+}
+
 func (p Peer) failedBefore(now time.Time, timeout time.Duration) bool {
-	return p.Matched == 0 && p.Err != nil && !p.Contact.IsZero() && now.Sub(p.Contact) > timeout
+	return p.Matched == 0 && p.Err != nil && now.Sub(p.Contact) > timeout
 }
 
 // KeepsUp reports whether the peer has all that the leader had a moment ago. A successor must.

@@ -25,6 +25,7 @@ const (
 	ProblemOneZone    ProblemKind = 5 // it would not survive the loss of a zone, although it could
 	ProblemLateExpiry ProblemKind = 6 // leases wait too long for their deletion
 	ProblemNoMajority ProblemKind = 7 // the leader serves no calls, because voters have yielded their votes, or because of Archive.Refusal
+	ProblemUnheard    ProblemKind = 8 // a voter has not answered the new leader yet
 )
 
 // The command and the status page look for storesNothing in a verdict; see AboutRoom.
