@@ -10,24 +10,7 @@ import (
 
 	"github.com/replkv/replkv/internal/upkeep/inventory"
 	"github.com/replkv/replkv/kv"
-	"github.com/replkv/replkv/queue"
 )
-
-// rawCodec reads values as they are stored.
-type rawCodec struct{}
-
-func (rawCodec) Marshal(v any) ([]byte, error) { return v.([]byte), nil }
-
-func (rawCodec) Unmarshal(data []byte, v any) error {
-	*v.(*[]byte) = data
-	return nil
-}
-
-type rawQueue = queue.Queue[[]byte]
-
-func queueAt(db *cluster, prefix string) rawQueue {
-	return rawQueue{Store: db.Client, Prefix: prefix, Codec: rawCodec{}}
-}
 
 // queueFolders are the folders of which one has keys if a queue has jobs, workers or pauses.
 var queueFolders = []string{"dead/", "values/", "workers/", "paused/"}
@@ -72,11 +55,11 @@ func (a *app) queueCommand() *cobra.Command {
 			Args:    cobra.ExactArgs(1),
 			Example: "  replkv queue dead mails/",
 		}, a.listDead),
-		a.deadCommand("retry", "Put dead letters back into their queue", rawQueue.Retry),
-		a.deadCommand("discard", "Delete dead letters", rawQueue.Discard),
+		a.deadCommand("retry", "Put dead letters back into their queue", inventory.RawQueue.Retry),
+		a.deadCommand("discard", "Delete dead letters", inventory.RawQueue.Discard),
 		a.abortCommand(),
-		a.pauseCommand("pause", "Keep workers from taking the jobs of a queue or a group; running jobs go on", rawQueue.Pause, rawQueue.PauseGroup),
-		a.pauseCommand("resume", "End the pause of a queue or a group", rawQueue.Resume, rawQueue.ResumeGroup))
+		a.pauseCommand("pause", "Keep workers from taking the jobs of a queue or a group; running jobs go on", inventory.RawQueue.Pause, inventory.RawQueue.PauseGroup),
+		a.pauseCommand("resume", "End the pause of a queue or a group", inventory.RawQueue.Resume, inventory.RawQueue.ResumeGroup))
 	return cmd
 }
 
@@ -102,7 +85,7 @@ func (a *app) listQueues(ctx context.Context, db *cluster, args []string) error 
 	return t.print()
 }
 
-func (a *app) deadCommand(verb, short string, do func(rawQueue, context.Context, string) error) *cobra.Command {
+func (a *app) deadCommand(verb, short string, do func(inventory.RawQueue, context.Context, string) error) *cobra.Command {
 	var all bool
 	cmd := withClient(patience, &cobra.Command{Use: verb + " QUEUE [ID...]", Short: short, Args: cobra.MinimumNArgs(1),
 		Long:    short + ". Exit code 4 if there is no such dead letter.\n" + queueNameHelp + "\nWith --all, write the exact prefix.",
@@ -119,7 +102,7 @@ func (a *app) deadCommand(verb, short string, do func(rawQueue, context.Context,
 			if all && prefix != args[0] { // an ID belongs to one queue, but --all must not hit a queue by a guess
 				return fmt.Errorf("queue %s has no dead letters, but queue %s has; give that name in full: %w", line(args[0]), line(prefix), kv.ErrNotFound)
 			}
-			q := queueAt(db, prefix)
+			q := inventory.QueueAt(db.Client, prefix)
 			if all {
 				keys := kv.Sub(db.Client, prefix+"dead/")
 				for item, err := range keys.Scan(ctx, kv.All(), kv.KeysOnly()) {
@@ -163,7 +146,7 @@ func (a *app) abortCommand() *cobra.Command {
 	}, func(ctx context.Context, db *cluster, args []string) error {
 		prefix, _, err := meantQueue(ctx, db, args[0], "values/")
 		if err == nil {
-			err = queueAt(db, prefix).Abort(ctx, args[1])
+			err = inventory.QueueAt(db.Client, prefix).Abort(ctx, args[1])
 		}
 		if errors.Is(err, kv.ErrNotFound) {
 			return fmt.Errorf("no job %s waits or runs in queue %s: %w", line(args[1]), line(prefix), kv.ErrNotFound)
@@ -172,7 +155,7 @@ func (a *app) abortCommand() *cobra.Command {
 	})
 }
 
-func (a *app) pauseCommand(verb, short string, all func(rawQueue, context.Context) error, one func(rawQueue, context.Context, string) error) *cobra.Command {
+func (a *app) pauseCommand(verb, short string, all func(inventory.RawQueue, context.Context) error, one func(inventory.RawQueue, context.Context, string) error) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     verb + " QUEUE",
 		Short:   short,
@@ -189,9 +172,9 @@ func (a *app) pauseCommand(verb, short string, all func(rawQueue, context.Contex
 		case !exists && strings.TrimRight(prefix, "/:") == prefix: // the separator is probably missing
 			return fmt.Errorf("queue %s has no jobs or workers; give its prefix in full, such as mails/: %w", line(prefix), kv.ErrNotFound)
 		case cmd.Flags().Changed("group"): // an empty key is an error, and must not stand for the whole queue
-			err = one(queueAt(db, prefix), ctx, *group)
+			err = one(inventory.QueueAt(db.Client, prefix), ctx, *group)
 		default:
-			err = all(queueAt(db, prefix), ctx)
+			err = all(inventory.QueueAt(db.Client, prefix), ctx)
 		}
 		if err != nil {
 			return err

@@ -8,13 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/replkv/replkv/internal/upkeep/inventory"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/queue"
 )
 
 // This file lists the jobs of a queue.
-
-type rawJob = queue.Info[[]byte]
 
 type jobJSON struct {
 	ID          string      `json:"id"`
@@ -39,25 +38,33 @@ func (a *app) jobsCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 		Example: "  replkv queue jobs mails/ --state running",
 	}
-	states := cmd.Flags().StringSlice("state", []string{"running", "ready", "delayed", "dead"}, "list only the jobs in this `STATE`")
+	var all []string
+	for _, state := range inventory.States {
+		all = append(all, string(state))
+	}
+	names := cmd.Flags().StringSlice("state", all, "list only the jobs in this `STATE`")
 	return withClient(patience, cmd, func(ctx context.Context, db *cluster, args []string) error {
-		return a.listJobs(ctx, db, args[0], "jobs", "values/", *states, func(state string, j rawJob) string {
+		var states []queue.State
+		for _, name := range *names {
+			states = append(states, queue.State(name))
+		}
+		return a.listJobs(ctx, db, args[0], "jobs", "values/", states, func(j inventory.Job) string {
 			when := "-"
-			if t := cmp.Or(j.Started, j.Died, j.Due); !t.IsZero() {
+			if t := j.When(); !t.IsZero() {
 				when = t.UTC().Format(time.RFC3339)
 			}
-			return state + "\t" + when + "\t" + cmp.Or(line(j.Worker), "-") + "\t"
+			return string(j.State) + "\t" + when + "\t" + cmp.Or(line(j.Worker), "-") + "\t"
 		})
 	})
 }
 
 func (a *app) listDead(ctx context.Context, db *cluster, args []string) error {
-	return a.listJobs(ctx, db, args[0], "dead letters", "dead/", []string{"dead"}, func(string, rawJob) string { return "" })
+	return a.listJobs(ctx, db, args[0], "dead letters", "dead/", []queue.State{queue.Dead}, func(inventory.Job) string { return "" })
 }
 
 // listJobs prints the jobs in the states. what names them, and folder is for meantQueue. columns returns
 // the text that follows a job's ID.
-func (a *app) listJobs(ctx context.Context, db *cluster, name, what, folder string, states []string, columns func(string, rawJob) string) error {
+func (a *app) listJobs(ctx context.Context, db *cluster, name, what, folder string, states []queue.State, columns func(inventory.Job) string) error {
 	prefix, _, err := meantQueue(ctx, db, name, folder)
 	if err != nil {
 		return err
@@ -66,19 +73,17 @@ func (a *app) listJobs(ctx context.Context, db *cluster, name, what, folder stri
 		fmt.Fprintf(a.err, "these are the %s of queue %s\n", what, line(prefix))
 	}
 	none := true
-	for _, state := range states {
-		for j, err := range queueAt(db, prefix).Jobs(ctx, queue.State(state)) {
-			none = false
-			switch item := itemJSON(kv.Item{Value: j.Value}); {
-			case err != nil:
-			case a.json:
-				err = a.printJSON(jobJSON{j.ID, queue.State(state), j.Attempts, j.LastError, j.Due, j.Started, j.Worker, j.Died, item.Value, item.ValueBase64})
-			default:
-				_, err = fmt.Fprintf(a.out, "%s\t%s%d attempts\t%s\t%s\n", line(j.ID), columns(state, j), j.Attempts, line(j.LastError), valueText(j.Value, line))
-			}
-			if err != nil {
-				return err
-			}
+	for j, err := range inventory.Jobs(ctx, db.Client, prefix, states...) {
+		none = false
+		switch item := itemJSON(kv.Item{Value: j.Value}); {
+		case err != nil:
+		case a.json:
+			err = a.printJSON(jobJSON{j.ID, j.State, j.Attempts, j.LastError, j.Due, j.Started, j.Worker, j.Died, item.Value, item.ValueBase64})
+		default:
+			_, err = fmt.Fprintf(a.out, "%s\t%s%d attempts\t%s\t%s\n", line(j.ID), columns(j), j.Attempts, line(j.LastError), valueText(j.Value, line))
+		}
+		if err != nil {
+			return err
 		}
 	}
 	if none {

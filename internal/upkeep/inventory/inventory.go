@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/replkv/replkv/kv"
-	"github.com/replkv/replkv/queue"
 )
 
 // Queue is a queue that has jobs, workers or pauses.
@@ -68,7 +67,10 @@ func (o Search) Run(ctx context.Context, s kv.Store) (Result, error) {
 			q := &Queue{Prefix: prefix}
 			queues = append(queues, q)
 			names = append(names, prefix)
-			counters.add(func(ctx context.Context) error { return q.count(ctx, s) })
+			counters.add(func(ctx context.Context) (err error) {
+				*q, err = Describe(ctx, s, prefix, o.Hide)
+				return err
+			})
 		}
 	}
 	if o.Indexes {
@@ -112,27 +114,6 @@ func (r Result) sort(prefix string) {
 		}
 		return -1
 	})
-}
-
-func (q *Queue) count(ctx context.Context, s kv.Store) error {
-	n, err := queue.Queue[struct{}]{Store: s, Prefix: q.Prefix}.Counts(ctx)
-	if err != nil {
-		return err
-	}
-	q.Ready, q.Delayed = n.Ready, n.Delayed
-	q.Running, q.Dead = n.Running, n.Dead
-	q.Counted = true
-	for pause, err := range kv.Sub(s, q.Prefix).Scan(ctx, kv.Prefix(PausedKeys)) {
-		switch {
-		case err != nil:
-			return err
-		case pause.Key == PausedKeys:
-			q.Paused = true
-		default:
-			q.PausedGroups = append(q.PausedGroups, string(pause.Value))
-		}
-	}
-	return nil
 }
 
 func (x *Index) count(ctx context.Context, s kv.KV) (err error) {
