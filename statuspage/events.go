@@ -20,10 +20,22 @@ const (
 // Recorder keeps the last 100 events of a store in memory for the status page. The zero value is
 // ready to use. Each store needs its own Recorder.
 type Recorder struct {
-	mu     sync.Mutex      // protects the fields below
-	events []event         // oldest first
-	down   map[string]bool // the members whose latest event says so
+	mu         sync.Mutex          // protects the fields below
+	events     []event             // oldest first
+	members    map[string]presence // what the events say about each member
+	hadLeader  bool
+	leadership string // the text of the latest event about the leader
 }
+
+// presence is what a Recorder has noticed of a member.
+type presence int
+
+const (
+	unseen   presence = iota // the member has not been up or down yet
+	awaited                  // the member has never answered
+	present                  // the member answers
+	departed                 // the member has answered before, and is down
+)
 
 // event is something that happened to a store.
 type event struct {
@@ -39,7 +51,7 @@ type event struct {
 // next.
 func (r *Recorder) Listen(next replkv.EventListener) replkv.EventListener {
 	return replkv.EventListener{
-		LeaderChanged: record(r, next.LeaderChanged, election),
+		LeaderChanged: record(r, next.LeaderChanged, r.leaderChanged),
 		MembershipChanged: record(r, next.MembershipChanged, func(m replkv.Membership) event {
 			return event{Text: "the members are now " + memberList(m.Members)}
 		}),
@@ -73,10 +85,13 @@ func (r *Recorder) Listen(next replkv.EventListener) replkv.EventListener {
 	}
 }
 
-// record returns a callback that records an event and then calls next, which may be nil.
+// record returns a callback that records an event and then calls next, which may be nil. An event
+// without a text is not recorded.
 func record[T any](r *Recorder, next func(T), describe func(T) event) func(T) {
 	return func(x T) {
-		r.add(describe(x))
+		if e := describe(x); e.Text != "" {
+			r.add(e)
+		}
 		if next != nil {
 			next(x)
 		}
@@ -99,27 +114,66 @@ func (r *Recorder) add(e event) {
 	r.events = append(r.events, e)
 }
 
-// notice records which members have gone down or come back since the last status. Without a leader, a member
-// that has not been asked is not Down, so only a leader's knowledge brings one back.
+// leaderChanged describes a change of leader. Further terms without a leader are no news.
+func (r *Recorder) leaderChanged(change replkv.Election) event {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	e := election(change, r.hadLeader)
+	if change.LeaderID == "" && e.Text == r.leadership {
+		return event{}
+	}
+	r.leadership = e.Text
+	r.hadLeader = r.hadLeader || change.LeaderID != ""
+	return e
+}
+
+// notice records which members have gone down or come back since the last status. A member that is
+// neither up nor down stays as it was. During an election, Down may rest on a request from long ago.
 func (r *Recorder) notice(s *replkv.Status) {
+	if s.LeaderID == "" && s.Health.Cause == replkv.CauseElection {
+		return
+	}
 	var news []event
 	r.mu.Lock()
-	down := map[string]bool{}
+	members := map[string]presence{}
 	for _, m := range s.Members {
-		switch was := r.down[m.ID]; {
-		case m.Down && !was:
-			news = append(news, event{Text: "member " + m.ID + " went down", Why: dial.ReasonOf(m.LastError).Text, Bad: true})
-		case !m.Down && was && s.LeaderID != "" && (s.Role != "leader" || m.LastError == nil) && s.Health.Cause != replkv.CauseElection:
-			news = append(news, event{Text: "member " + m.ID + " came back"})
-			continue
+		now, e := nextPresence(r.members[m.ID], m, s.Health.State)
+		members[m.ID] = now
+		if e.Text != "" {
+			news = append(news, e)
 		}
-		down[m.ID] = m.Down || r.down[m.ID]
 	}
-	r.down = down
+	r.members = members
 	r.mu.Unlock()
 	for _, e := range news {
 		r.add(e)
 	}
+}
+
+// nextPresence returns a member's presence, and an event if that is news. The absence of a member is
+// no alarm if it has not started yet, has announced its stop, or is a spare that the cluster does not miss.
+func nextPresence(was presence, m replkv.MemberStatus, cluster replkv.HealthState) (presence, event) {
+	name := "member " + m.ID
+	switch {
+	case m.Up && was == awaited:
+		return present, event{Text: name + " answers"}
+	case m.Up && was == departed:
+		return present, event{Text: name + " came back"}
+	case m.Up:
+		return present, event{}
+	case !m.Down || was == awaited || was == departed:
+		return was, event{}
+	case m.Stopping:
+		return departed, event{Text: name + " was shut down"}
+	}
+	e := event{Why: dial.ReasonOf(m.LastError).Text}
+	if was == unseen && m.LastContact.IsZero() {
+		e.Text = name + " has not answered since this member started"
+		return awaited, e
+	}
+	e.Text = name + " went down"
+	e.Bad = cluster != replkv.Healthy
+	return departed, e
 }
 
 // newest returns the last n events, newest first.
@@ -143,16 +197,24 @@ func snapshotEvent(text string, e replkv.SnapshotEvent) event {
 	return event{Text: text, snapshots: 1}
 }
 
-func election(e replkv.Election) event {
+// election describes a change of leader. A member that has just started learns of the leader without
+// an election, and has none to lose.
+func election(e replkv.Election, hadLeader bool) event {
+	out := event{At: e.At}
 	switch {
 	case e.LeaderID != "":
-		return event{At: e.At, Text: "member " + e.LeaderID + " became the leader", Why: e.Reason}
+		out.Text = "member " + e.LeaderID + " is the leader"
+		out.Why = e.Reason
 	case e.Planned:
-		return event{At: e.At, Text: e.Reason}
-	case strings.HasSuffix(e.Reason, " "): // the reason would have named the previous leader, but there was none
-		return event{At: e.At, Text: "this member is looking for a leader"}
+		out.Text = e.Reason
+	case !hadLeader:
+		out.Text = "this member is looking for a leader"
+	default:
+		out.Text = "there is no leader"
+		out.Why = e.Reason
+		out.Bad = true
 	}
-	return event{At: e.At, Text: "there is no leader", Why: e.Reason, Bad: true}
+	return out
 }
 
 func memberList(members []replkv.Member) string {

@@ -19,7 +19,7 @@ const justNow = 3 * time.Second
 
 // banner is the sentence at the top of the page, in the form "State: Summary: Next."
 type banner struct {
-	Level   string // ok, warn or bad
+	Level   string // ok, warn, bad or unknown
 	State   string
 	Summary string
 	Next    string
@@ -30,7 +30,7 @@ type banner struct {
 type member struct {
 	replkv.MemberStatus
 	Role    string
-	Since   string // how long it has been the leader
+	Since   string // how long it has been the leader; only the leader itself knows that
 	Self    bool
 	Contact string
 	LagText string
@@ -41,13 +41,12 @@ type member struct {
 // members describes all members. The leader is in contact with all the others, while a follower is
 // in contact only with the leader. If there is no leader, a member asks all the others for their votes.
 func members(s *replkv.Status, now time.Time) []member {
-	role := "voter"
-	if s.LeaderID != "" {
-		role = "follower"
-	}
 	var out []member
 	for _, m := range s.Members {
-		row := member{MemberStatus: m, Role: role, Self: m.ID == s.ID, Contact: "-", LagText: "-"}
+		row := member{MemberStatus: m, Role: "voter", Self: m.ID == s.ID, Contact: "-", LagText: "-"}
+		if m.Up {
+			row.Role = "follower"
+		}
 		leads := m.ID == s.LeaderID
 		switch {
 		case row.Self:
@@ -56,13 +55,13 @@ func members(s *replkv.Status, now time.Time) []member {
 			row.Role, row.Contact = "leader", contact(s.LastContact, now)
 		case s.Role == "leader":
 			row.Contact = contact(m.LastContact, now)
-			if m.Lag == 0 || m.Lag != s.LastLogIndex { // otherwise it has not answered this leader yet
+			if lagKnown(m) {
 				row.LagText = count(m.Lag)
 			}
 		case s.LeaderID == "" && s.Err == nil:
 			row.Contact = contact(m.LastContact, now)
 		}
-		if leads && s.LastElection.LeaderID == m.ID {
+		if leads && row.Self && s.LastElection.LeaderID == m.ID {
 			row.Since = input.FormatDuration(now.Sub(s.LastElection.At))
 		}
 		if m.Nonvoter && row.Role != "stopped" {
@@ -77,6 +76,18 @@ func members(s *replkv.Status, now time.Time) []member {
 	}
 	slices.SortFunc(out, func(a, b member) int { return cmp.Compare(a.ID, b.ID) })
 	return out
+}
+
+// lagKnown reports whether a member has told the leader how much of the log it has.
+func lagKnown(m replkv.MemberStatus) bool { return m.MatchIndex > 0 }
+
+// quorumNote returns the note for the top of each tab if the member knows that it has no quorum.
+func quorumNote(s *replkv.Status) string {
+	cutOff := s.LeaderID == "" || s.Health.Cause == replkv.CauseNoQuorum
+	if s.Err != nil || s.Health.State != replkv.Unavailable || !cutOff {
+		return ""
+	}
+	return "This member has no quorum, and may be behind. It shows its own copy of the data."
 }
 
 func contact(t, now time.Time) string {
@@ -133,8 +144,7 @@ func healthy(s *replkv.Status, voters health.Voters) banner {
 	const nothing = "there is nothing to do"
 	switch {
 	case s.Role != "leader":
-		return banner{"ok", "Serving", fmt.Sprintf("Member %s is the leader, and this member follows it", s.LeaderID),
-			fmt.Sprintf("see the page of member %s, which knows the state of all members", s.LeaderID), ""}
+		return following(s, voters)
 	case upgradable(s):
 		return banner{"ok", "Healthy", fmt.Sprintf("All members answer and know format %d, but the cluster has format %d", s.NewestFormat, s.Format),
 			health.ForUpgrade, "Call DB.Upgrade, or run: replkv upgrade"}
@@ -142,6 +152,28 @@ func healthy(s *replkv.Status, voters health.Voters) banner {
 		return banner{"ok", "Healthy", "The only voter works", nothing, health.ForFewVoters + " members."}
 	}
 	return banner{"ok", "Healthy", fmt.Sprintf("All %d voters answer, and %s", voters.All, voters.Losses("the cluster")), nothing, ""}
+}
+
+// following describes a cluster in which a follower knows of no problem.
+func following(s *replkv.Status, voters health.Voters) banner {
+	h := banner{
+		Level:   "ok",
+		State:   "Healthy",
+		Summary: fmt.Sprintf("As far as this member knows, all %d voters answer, and %s", voters.All, voters.Losses("the cluster")),
+		Next:    "there is nothing to do",
+		More:    fmt.Sprintf("This member follows member %s, whose page has the details of all members.", s.LeaderID),
+	}
+	switch {
+	case slices.ContainsFunc(s.Members, func(m replkv.MemberStatus) bool { return !m.Nonvoter && !m.Up }):
+		h.Level = "unknown"
+		h.State = "Following"
+		h.Summary = fmt.Sprintf("The leader %s has not said whether all voters answer", s.LeaderID)
+		h.Next = "see its page"
+		h.More = ""
+	case voters.All == 1:
+		h.Summary = "As far as this member knows, the only voter works"
+	}
+	return h
 }
 
 // sentence capitalizes a text, which is never empty.

@@ -41,6 +41,7 @@ func (h *history) run(db *replkv.DB, events *Recorder) {
 	tick := time.NewTicker(sampleEvery)
 	defer tick.Stop()
 	before := newSample(db)
+	h.add(gapAt(before.at)) // a page that stays open may have the points of the previous process
 	for {
 		select {
 		case <-db.Done():
@@ -48,8 +49,12 @@ func (h *history) run(db *replkv.DB, events *Recorder) {
 		case <-tick.C:
 		}
 		now := newSample(db)
+		if now.at.Sub(before.at) >= 2*sampleEvery { // the process was suspended
+			h.add(gapAt(before.at.Add(sampleEvery)))
+		}
 		h.add(newPoint(&before, &now))
-		if before = now; events != nil {
+		before = now
+		if events != nil {
 			events.notice(&now.Status)
 		}
 	}
@@ -86,6 +91,17 @@ func (h *history) since(after float64) []point {
 	return append([]point{}, h.points[i:]...)
 }
 
+// gapAt returns a point without values, which interrupts the lines of the charts.
+func gapAt(t time.Time) (p point) {
+	for i := range p {
+		p[i] = number(math.NaN())
+	}
+	p[0] = seconds(t)
+	return p
+}
+
+func seconds(t time.Time) number { return number(t.UnixMilli()/10) / 100 }
+
 func newPoint(before, now *sample) point {
 	rate := func(n uint64) number { return number(float64(n) / now.at.Sub(before.at).Seconds()) }
 	p99 := func(before, now replkv.Histogram) number { return number(1000 * quantile(.99, before, now)) }
@@ -93,11 +109,13 @@ func newPoint(before, now *sample) point {
 	if now.Role == "leader" {
 		slowest = 0
 		for _, m := range now.Members {
-			slowest = max(slowest, number(m.Lag))
+			if retired := m.Spare && m.Down; lagKnown(m) && !retired {
+				slowest = max(slowest, number(m.Lag))
+			}
 		}
 	}
 	return point{
-		number(now.at.UnixMilli()/10) / 100, // seconds
+		seconds(now.at),
 		rate(uint64(max(0, now.Revision-before.Revision))),
 		rate(now.Writes - before.Writes),
 		rate(now.Reads - before.Reads),

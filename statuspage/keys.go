@@ -1,112 +1,65 @@
 package statuspage
 
 import (
-	"encoding/hex"
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/base/input"
-	"github.com/replkv/replkv/internal/base/sealed"
-	"github.com/replkv/replkv/internal/upkeep/inventory"
-	"github.com/replkv/replkv/kv"
 )
 
-// Limits for requests to the key browser.
-const (
-	keysTimeout   = 5 * time.Second
-	keysAtOnce    = 4 // concurrent requests
-	keysOnPage    = 50
-	versionsShown = 10
-	readBytes     = 1 << 20 // total size of the values read; reading stops after the one that exceeds it
-	shownBytes    = 8 << 10 // per value
-)
+const versionsShown = 10
 
-// browser shows keys. It reads only this member's own state, so it does not need a leader.
-type browser struct {
-	db    *replkv.DB
-	id    string        // ID of the member
-	slots chan struct{} // holds an element for each request in progress
-	hide  func(key string) bool
-}
-
-func newBrowser(db *replkv.DB) *browser {
-	return &browser{db, db.Status().ID, make(chan struct{}, keysAtOnce), func(string) bool { return false }}
-}
-
-// limited makes a request return after keysTimeout, even if the disk hangs. Requests that hang keep
-// their slots, which limits how many there can be.
-func (b *browser) limited(answer http.HandlerFunc) http.Handler {
-	h := func(w http.ResponseWriter, r *http.Request) {
-		select {
-		case b.slots <- struct{}{}:
-			defer func() { <-b.slots }()
-			answer(w, r)
-		default:
-			http.Error(w, "Too many requests for keys are in progress. Try again.", http.StatusServiceUnavailable)
-		}
-	}
-	return http.TimeoutHandler(http.HandlerFunc(h), keysTimeout, "The member did not read the keys in time. Check its disk.")
-}
-
-// keysPage contains the data for all of the key browser's pages.
-type keysPage struct {
-	header
-	Prefix   string // as entered by the user
-	Revision string // empty for the newest revision
-	Error    string
-
-	Entries []kv.ListEntry
-	More    string // the next page begins after this key or folder
-
-	Queues  []inventory.Queue
-	Indexes []inventory.Index
-
-	Key      string
-	Versions []replkv.Item // newest first
+// keyPage contains the data for the page of one key.
+type keyPage struct {
+	form
+	Hex      bool
+	Expiry   string    // when the first version expires, if it is the key's newest and has a lease
+	Versions []version // newest first
 	Older    replkv.Revision
 	End      string // why there are no older versions
-	Hex      bool
 }
 
-// page parses the form, which is the same on both pages.
-func (b *browser) page(r *http.Request) (*keysPage, replkv.Revision) {
-	p := &keysPage{header: header{b.id, "keys"}, Prefix: r.FormValue("prefix"), Revision: r.FormValue("revision"), Key: r.FormValue("key")}
-	p.Hex = !slices.Contains([]string{"", "0", "false"}, input.Switch(strings.ToLower(r.FormValue("hex"))))
-	if p.Revision == "" {
-		return p, 0
-	}
-	rev, err := strconv.ParseInt(p.Revision, 10, 64)
-	if err != nil || rev <= 0 {
-		p.Error = fmt.Sprintf("%q is not a revision, which is a number above 0.", p.Revision)
-	}
-	return p, replkv.Revision(rev)
+// version is one version of a key.
+type version struct {
+	replkv.Item
+	Shown shownValue
 }
 
 // show shows a key with its earlier versions.
-func (b *browser) show(w http.ResponseWriter, r *http.Request) {
-	p, rev := b.page(r)
+func (b *browser) show(w http.ResponseWriter, r *http.Request, top header) {
+	p := &keyPage{
+		form: parseForm(r, top),
+		Hex:  !slices.Contains([]string{"", "0", "false"}, input.Switch(strings.ToLower(r.FormValue("hex")))),
+	}
 	if p.Error == "" {
-		p.fail(b.versions(r, p, rev))
+		p.fail(b.versions(r.Context(), p))
+	}
+	if len(p.Versions) > 0 {
+		p.Expiry = b.expiry(r.Context(), p.Versions[0].Item, top.Note == "")
 	}
 	render(w, "key", p)
 }
 
+// get reads a key at a revision, unless the key is hidden.
+func (b *browser) get(ctx context.Context, key string, rev replkv.Revision) (replkv.Item, error) {
+	if b.hide(key) {
+		return replkv.Item{}, replkv.ErrNotFound
+	}
+	return b.local.Get(ctx, key, replkv.AtRevision(rev))
+}
+
 // versions reads the newest version first. It finds each earlier version by reading at the revision
 // just before the later version was written.
-func (b *browser) versions(r *http.Request, p *keysPage, rev replkv.Revision) error {
-	if b.hide(p.Key) {
-		return replkv.ErrNotFound
-	}
+func (b *browser) versions(ctx context.Context, p *keyPage) error {
+	rev := p.at
 	for size := 0; len(p.Versions) < versionsShown && size <= readBytes; {
-		item, err := b.db.Get(r.Context(), p.Key, replkv.Local(), replkv.AtRevision(rev))
+		item, err := b.get(ctx, p.Key, rev)
 		if errors.Is(err, replkv.ErrCompacted) && len(p.Versions) > 0 {
 			p.End = "Older versions are no longer kept."
 			return nil
@@ -114,104 +67,40 @@ func (b *browser) versions(r *http.Request, p *keysPage, rev replkv.Revision) er
 		if err != nil {
 			return err
 		}
-		p.Versions = append(p.Versions, item)
+		p.Versions = append(p.Versions, version{item, showValue(item, p.Hex)})
 		if item.Version == 1 {
 			p.End = fmt.Sprintf("The key was created at revision %d.", item.CreateRevision)
 			return nil
 		}
-		size, rev = size+len(item.Value), item.ModRevision-1
+		size += len(item.Value)
+		rev = item.ModRevision - 1
 	}
 	p.Older = rev
 	return nil
 }
 
-func (p *keysPage) fail(err error) {
-	var compacted *kv.CompactedError
-	switch {
-	case err == nil:
-	case errors.Is(err, replkv.ErrNotFound):
-		p.Error = "There is no such key at this revision. If it was deleted, enter an earlier revision."
-	case errors.As(err, &compacted):
-		p.Error = fmt.Sprintf("This revision is no longer kept. The oldest one is %d.", compacted.Compacted)
-	case errors.Is(err, replkv.ErrFutureRevision):
-		p.Error = "This member has not reached that revision yet."
-	default:
-		p.Error = "The keys cannot be read: " + err.Error()
-	}
-}
-
-// keyText returns a key as it is shown on the page. A key that contains unprintable characters is
-// quoted as in Go.
-func keyText(key string) string {
-	if strings.HasPrefix(key, `"`) || !printable(key) {
-		return strconv.Quote(key)
-	}
-	return key
-}
-
-// parseKey reverses keyText, so that users can search for every key that the page shows.
-func parseKey(text string) string {
-	if strings.HasPrefix(text, `"`) {
-		if key, err := strconv.Unquote(text); err == nil {
-			return key
-		}
-	}
-	return text
-}
-
-// printable is stricter than isText, because two keys that differ in a space or a joiner must not look the same.
-func printable(key string) bool {
-	return utf8.ValidString(key) && !strings.ContainsFunc(key, func(r rune) bool { return !unicode.IsPrint(r) })
-}
-
-// preview returns the beginning of a value on one line.
-func preview(value []byte) string {
-	const most = 80
-	if sealed.Is(value) {
-		return sealed.Describe(value)
-	}
-	text := strings.Map(onOneLine, string(value[:min(len(value), 4*most)]))
-	if runes := []rune(text); len(runes) > most {
-		text = string(runes[:most]) + "..."
-	}
-	return escapeInvisible(text)
-}
-
-func onOneLine(r rune) rune {
-	switch {
-	case isLayout(r):
-		return ' '
-	case r < ' ':
-		return '\uFFFD'
-	}
-	return r
-}
-
-// AsHex reports whether to show a value as a hex dump, because the user requested it or
-// because it is not text.
-func (p *keysPage) AsHex(value []byte) bool {
-	return p.Hex || (!sealed.Is(value) && !isText(value))
-}
-
-// JSON returns a value indented, or "" unless it is JSON that can be shown as text.
-func (p *keysPage) JSON(value []byte) string {
-	if p.AsHex(value) {
+// expiry says when a version of a key expires. It returns "" if the version has no lease, or has
+// been replaced. Only the leader knows the time, and askLeader is false if it has just failed to answer.
+func (b *browser) expiry(ctx context.Context, item replkv.Item, askLeader bool) string {
+	const unknown = "This key has a TTL or a lease. The time that it has left is unknown, because the leader has not answered."
+	if item.Lease == 0 {
 		return ""
 	}
-	return escapeInvisible(indentJSON(value))
-}
-
-// Value returns the beginning of a value as shown on the page.
-func (p *keysPage) Value(value []byte) string {
-	shown := value[:min(len(value), shownBytes)]
-	if p.AsHex(value) {
-		return hex.Dump(shown)
+	if newest, err := b.get(ctx, item.Key, 0); err != nil || newest.Lease != item.Lease {
+		return ""
 	}
-	if sealed.Is(value) {
-		return sealed.Describe(value)
+	if !askLeader {
+		return unknown
 	}
-	return escapeInvisible(strings.ToValidUTF8(string(shown), "")) // the last character may have been cut off
+	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
+	defer cancel()
+	lease, err := b.db.TimeToLive(ctx, item.Lease)
+	switch {
+	case errors.Is(err, replkv.ErrLeaseNotFound):
+		return "This key has expired."
+	case err != nil:
+		return unknown
+	}
+	now := time.Now()
+	return "This key expires " + timeText(now.Add(lease.Remaining), now) + ", unless it is renewed."
 }
-
-// Rest returns how many bytes Value leaves out.
-func (p *keysPage) Rest(value []byte) int { return max(0, len(value)-shownBytes) }

@@ -1,7 +1,6 @@
 package statuspage
 
 import (
-	"context"
 	"net/http"
 	"slices"
 
@@ -15,19 +14,27 @@ import (
 // left to render the page.
 const rowsAfterTimeout = 1000
 
-// layers shows the queues and indexes below a prefix, at the newest revision. Unlike the other
-// pages, it needs a leader.
-func (b *browser) layers(w http.ResponseWriter, r *http.Request) {
-	p := &keysPage{header: header{b.id, "layers"}, Prefix: r.FormValue("prefix")}
-	ctx, cancel := context.WithTimeout(r.Context(), keysTimeout*4/5)
+// layersPage contains the data for the lists of queues and indexes.
+type layersPage struct {
+	form
+	Queues  []inventory.Queue
+	Indexes []inventory.Index
+}
+
+// layers shows the queues and indexes below a prefix, at this member's newest revision.
+func (b *browser) layers(w http.ResponseWriter, r *http.Request, top header) {
+	p := &layersPage{}
+	p.header = top
+	p.Prefix = r.FormValue("prefix")
+	ctx, cancel := withinSearchTime(r)
 	defer cancel()
-	found, err := inventory.Search{Prefix: parseKey(p.Prefix), Queues: true, Indexes: true, Hide: b.hide}.Run(ctx, b.db)
+	found, err := inventory.Search{Prefix: parseKey(p.Prefix), Queues: true, Indexes: true, Hide: b.hide}.Run(ctx, b.local)
 	p.showFound(found, err, ctx.Err() != nil)
 	render(w, "layers", p)
 }
 
 // showFound fills the page with the result of a search, and says what the result lacks.
-func (p *keysPage) showFound(found inventory.Result, err error, timedOut bool) {
+func (p *layersPage) showFound(found inventory.Result, err error, timedOut bool) {
 	p.Queues, p.Indexes = found.Queues, found.Indexes
 	if err == nil {
 		return
@@ -45,8 +52,7 @@ func (p *keysPage) showFound(found inventory.Result, err error, timedOut bool) {
 	case complete:
 		p.Error = "Counting has not finished in time. For the missing numbers, run replkv queue ls or replkv index ls."
 	default:
-		p.Error = "The search has not finished in time, so the list may be incomplete. " +
-			"Enter a longer prefix, and check that the cluster has a leader."
+		p.Error = "The search has not finished in time, so the list may be incomplete. Enter a longer prefix."
 	}
 }
 

@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/upkeep/inventory"
@@ -29,7 +32,7 @@ func TestQueuesAndIndexes(t *testing.T) {
 			t.Fatal(err)
 		}
 		page := New(db, Options{Keys: true})
-		wants(t, get(t, page, "/layers"), "&lt;b&gt;/mails/</a></th>\n<td class=\"number\">1<", "&lt;b&gt;/users/</th>\n<td>&lt;i&gt;</td><td>lagging</td><td class=\"number\">1<")
+		wants(t, get(t, page, "/layers"), "&lt;b&gt;/mails/</a></th>", `state=ready">1<`, "&lt;b&gt;/users/</th>", ">&lt;i&gt;</td>", ">lagging</td>", `"marks">1<`)
 		wants(t, get(t, page, "/layers?prefix=other"), "no such queues")
 	})
 }
@@ -50,13 +53,13 @@ func TestUnfinishedSearch(t *testing.T) {
 		incomplete bool
 		text       string
 	}{
-		"a timeout":            {uncounted, context.DeadlineExceeded, true, true, "&lt;b&gt;/</a></th>\n<td class=\"number\" colspan=\"4\">not counted"},
+		"a timeout":            {uncounted, context.DeadlineExceeded, true, true, "&lt;b&gt;/</a></th>\n<td class=\"number wide\" colspan=\"4\">not counted"},
 		"a timeout of a count": {complete, context.DeadlineExceeded, true, false, "Counting has not finished"},
 		"a success in time":    {complete, nil, true, false, "users/"},
 		"an error":             {uncounted, replkv.ErrClosed, false, true, "cannot be read"},
 		"too many rows":        {many, context.DeadlineExceeded, true, true, ">work/<"},
 	} {
-		p, w := &keysPage{}, httptest.NewRecorder()
+		p, w := &layersPage{}, httptest.NewRecorder()
 		p.showFound(c.found, c.err, c.timedOut)
 		render(w, "layers", p)
 		wants(t, w.Body.String(), c.text)
@@ -69,8 +72,51 @@ func TestUnfinishedSearch(t *testing.T) {
 func TestSearchWithoutQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := replkvtest.NewCluster(t, 3)
+		if _, err := (queue.Queue[int]{Store: cluster.DB(0), Prefix: "mails/"}).Enqueue(t.Context(), 42); err != nil {
+			t.Fatal(err)
+		}
 		page := New(cluster.DB(0), Options{Keys: true})
 		cluster.Partition()
-		wants(t, get(t, page, "/layers"), "the list may be incomplete", "has a leader")
+		waitForEvent(t, page, "has no quorum")
+		began := time.Now()
+		wants(t, get(t, page, "/layers"), "has no quorum", `state=ready">1<`)
+		wants(t, get(t, page, "/jobs?queue=mails/&state=ready"), "has no quorum", "42</pre>")
+		if took := time.Since(began); took > 0 {
+			t.Errorf("the pages took %v", took)
+		}
+	})
+}
+
+func TestSlowSearchesDoNotHoldUpTheKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := replkvtest.Open(t)
+		set(t, db, "fast", "shown")
+		if _, err := (queue.Queue[int]{Store: db, Prefix: "slow/"}).Enqueue(t.Context(), 1); err != nil {
+			t.Fatal(err)
+		}
+		release := make(chan struct{})
+		defer close(release)
+		page := New(db, Options{
+			Keys: true,
+			Hide: func(key string) bool {
+				if strings.HasPrefix(key, "slow/") {
+					<-release
+				}
+				return false
+			},
+		})
+		var searches sync.WaitGroup
+		for range keysAtOnce + 1 {
+			searches.Go(func() {
+				w := httptest.NewRecorder()
+				page.ServeHTTP(w, httptest.NewRequest("GET", "/layers", nil))
+				if body := w.Body.String(); w.Code != http.StatusServiceUnavailable || !strings.Contains(body, "in time") || !strings.Contains(body, "Overview") {
+					t.Errorf("a search that hangs gets status %d, and no page with tabs: %s", w.Code, body)
+				}
+			})
+		}
+		synctest.Wait()
+		wants(t, get(t, page, "/keys?prefix=fast"), "shown")
+		searches.Wait()
 	})
 }

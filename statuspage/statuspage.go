@@ -7,13 +7,14 @@ import (
 	"encoding/json"
 	"html/template"
 	"net/http"
-	"regexp"
 	"strconv"
 	"time"
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/internal/base/mount"
+	"github.com/replkv/replkv/internal/upkeep/inventory"
+	"github.com/replkv/replkv/queue"
 )
 
 // Options configures what the page shows. All fields are optional.
@@ -23,7 +24,8 @@ type Options struct {
 	// Keys enables the key browser, which shows all keys, values, queues and indexes to anyone who can open the page.
 	Keys bool
 	// Hide reports whether the key browser must leave a key out of its lists, and must not show its value. It may be nil.
-	// A folder is left out if its first 1,000 keys are all hidden, and a queue if all its keys are.
+	// A folder is left out if its first 1,000 keys are all hidden, and a queue if all its keys are. The list of a queue's jobs
+	// leaves out the same keys and values, but its counts include them.
 	// Hiding a table's whole prefix also hides its indexes, unless it has its own IndexPrefix,
 	// or is in a Sub whose prefix ends with a letter or a digit.
 	Hide func(key string) bool
@@ -39,7 +41,12 @@ var static embed.FS
 var templates embed.FS
 
 var pages = template.Must(template.New("").Funcs(template.FuncMap{
-	"key": keyText, "preview": preview, "size": func(b []byte) string { return input.FormatBytes(int64(len(b))) },
+	"key":     keyText,
+	"preview": preview,
+	"size":    func(b []byte) string { return input.FormatBytes(int64(len(b))) },
+	"count":   count[int64],
+	"states":  func() []queue.State { return inventory.States },
+	"title":   func(s queue.State) string { return sentence(string(s)) },
 }).ParseFS(templates, "*.html"))
 
 // New returns the status page of db. Mount it at a path that ends with a slash, behind
@@ -54,23 +61,17 @@ func New(db *replkv.DB, o Options) http.Handler {
 	mux.HandleFunc("GET /points", p.servePoints)
 	mux.Handle("GET /static/", http.FileServerFS(static))
 	mux.Handle("GET /static", http.FileServerFS(static)) // unlike mux, it redirects to a relative URL
-	if o.Keys {
-		b := newBrowser(db)
-		if o.Hide != nil {
-			b.hide = func(key string) bool {
-				inTable := indexRoot.ReplaceAllString(key, "$1")
-				return o.Hide(key) || inTable != key && o.Hide(inTable)
-			}
+	for path, h := range newBrowser(db, o.Hide).routes() {
+		if !o.Keys {
+			h = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, keysOff, http.StatusNotFound) })
 		}
-		mux.Handle("GET /keys", b.limited(b.list))
-		mux.Handle("GET /layers", b.limited(b.layers))
-		mux.Handle("GET /key", b.limited(b.show))
+		mux.Handle("GET "+path, h)
 	}
 	return secure(mount.Anywhere(mux))
 }
 
-// indexRoot matches what a default IndexPrefix adds to the prefix of its table.
-var indexRoot = regexp.MustCompile(`(^|[^\pL\pN])_index/`)
+// keysOff says how to get the tabs that show data.
+const keysOff = "To see keys, queues and indexes here, start the member with --status-keys, or set statuspage.Options.Keys in your application."
 
 // secure adds headers that protect against other sites and against malicious keys and values.
 func secure(next http.Handler) http.Handler {
@@ -101,19 +102,25 @@ type view struct {
 	Events  []event
 	Limits  []limit
 	Header  header
+	KeysOff string // how to get the other tabs, if there are none
 }
 
 // header contains the data for the top of every page.
 type header struct {
 	Member string
 	Tab    string // the current tab: "overview", "keys" or "layers". It is empty if there are no tabs
+	Note   string // why the member may be behind, or ""
 }
 
 func (p *page) serveStatus(w http.ResponseWriter, _ *http.Request) {
 	now := time.Now()
 	v := view{Status: p.db.Status()}
-	if v.Header.Member = v.ID; p.Keys {
+	v.Header.Member = v.ID
+	v.Header.Note = quorumNote(&v.Status)
+	if p.Keys {
 		v.Header.Tab = "overview"
+	} else {
+		v.KeysOff = keysOff
 	}
 	v.Members = members(&v.Status, now)
 	for i := range v.Members {
@@ -122,11 +129,12 @@ func (p *page) serveStatus(w http.ResponseWriter, _ *http.Request) {
 		}
 	}
 	v.Health = headline(&v.Status)
-	v.Limits = limits(&v.Status, p.db.Metrics(), now)
+	counts := p.db.Metrics()
+	v.Limits = limits(&v.Status, counts, now)
 	if p.Events != nil {
 		v.Events = p.Events.newest(shownEvents)
 	} else if e := v.LastElection; !e.At.IsZero() {
-		v.Events = []event{election(e)}
+		v.Events = []event{election(e, counts.LeaderChanges > 0)}
 	}
 	render(w, "status", v)
 }
@@ -147,12 +155,15 @@ func (p *page) servePoints(w http.ResponseWriter, r *http.Request) {
 	w.Write(body)
 }
 
-func render(w http.ResponseWriter, name string, data any) {
+func render(w http.ResponseWriter, name string, data any) { renderAs(w, http.StatusOK, name, data) }
+
+func renderAs(w http.ResponseWriter, status int, name string, data any) {
 	var body bytes.Buffer
 	if err := pages.ExecuteTemplate(&body, name, data); err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	w.WriteHeader(status)
 	w.Write(body.Bytes())
 }

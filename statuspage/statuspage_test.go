@@ -214,8 +214,9 @@ func testOutage(t *testing.T) {
 	}
 	db := c.DB(left)
 	h := New(db, Options{Keys: true, Events: &events[left], MemberURL: func(m replkv.Member) string { return "https://" + m.ID + ".example/" }})
-	wants(t, get(t, h, "/"), "Serving", `href="https://`+c.DB(leader).Status().ID+`.example/"`)
-	waitForEvent(t, h, " became the leader")
+	waitForEvent(t, h, "As far as this member knows")
+	wants(t, get(t, h, "/"), "Healthy", `href="https://`+c.DB(leader).Status().ID+`.example/"`)
+	waitForEvent(t, h, " is the leader")
 
 	c.Crash(leader)
 	c.Crash((leader + 2) % 3)

@@ -3,11 +3,36 @@ package statuspage
 import (
 	"bytes"
 	"fmt"
+	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf16"
 	"unicode/utf8"
 )
+
+// keyText returns a key as it is shown on the page. A key is quoted as in Go if it has unprintable
+// characters, or spaces that a reader would miss.
+func keyText(key string) string {
+	if printable(key) && !strings.HasPrefix(key, `"`) && key == strings.TrimSpace(key) && !strings.Contains(key, "  ") {
+		return key
+	}
+	return strings.ReplaceAll(strconv.Quote(key), "  ", ` \x20`) // browsers show a run of spaces as one
+}
+
+// parseKey reverses keyText, so that users can search for every key that the page shows.
+func parseKey(text string) string {
+	if strings.HasPrefix(text, `"`) {
+		if key, err := strconv.Unquote(text); err == nil {
+			return key
+		}
+	}
+	return text
+}
+
+// printable is stricter than isText, because two keys that differ in a space or a joiner must not look the same.
+func printable(key string) bool {
+	return utf8.ValidString(key) && !strings.ContainsFunc(key, func(r rune) bool { return !unicode.IsPrint(r) })
+}
 
 // isText reports whether a value is UTF-8 without the control characters that are typical of binary
 // formats.

@@ -7,16 +7,11 @@ import (
 	"math"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 
 	"github.com/replkv/replkv/client"
@@ -54,7 +49,7 @@ func TestStatusPage(t *testing.T) {
 	s.until("check", "all 3 voters answer")
 	s.writeAndRead()
 
-	b.find(pages, "this member follows it: see the page of member")
+	b.find(pages, "As far as this member knows, all 3 voters answer")
 	b.shoot("follower")
 	b.pause(charts)
 	first := b.find(pages, "All 3 voters answer, and 1 may fail: there is nothing to do.")
@@ -63,6 +58,7 @@ func TestStatusPage(t *testing.T) {
 
 	members[first].kill()
 	b.see("#lost", "This member has not answered since")
+	b.until(`document.title == "No answer - member ` + first + ` - replkv"`)
 	b.shoot("lost")
 	delete(pages, first)
 	b.find(pages, "2 of 3 voters answer, and the next loss stops the cluster: start member "+first+" again.")
@@ -93,6 +89,8 @@ func TestStatusPage(t *testing.T) {
 	b.shoot("outage")
 	b.searchKeys("alerts/1")
 	b.see(".keys", "alerts/1") // works without a leader
+	b.see("#note", "This member has no quorum, and may be behind")
+	b.shoot("behind")
 }
 
 // searchKeys goes to the tab of the keys, and enters a prefix there.
@@ -108,6 +106,7 @@ func (b *browser) searchKeys(prefix string) {
 func TestLocalOnly(t *testing.T) {
 	s := &script{t: t, dir: t.TempDir()}
 	s.run(3, "serve --status-page :8080", "no login")
+	s.run(3, "serve --status-keys", "--status-keys needs --status-page")
 	h := cli.LocalOnly(http.NotFoundHandler())
 	for host, want := range map[string]int{"127.0.0.1:8080": 404, "localhost:8080": 404, "[::1]:8080": 404, "evil.example:8080": 403, "evil.example": 403, "": 403} {
 		r := httptest.NewRequest("GET", "/", nil)
@@ -152,136 +151,4 @@ func (s *script) writeAndRead() {
 		wg.Wait()
 		c.Close()
 	})
-}
-
-// browser is a headless Chromium.
-type browser struct {
-	t   *testing.T
-	ctx context.Context
-}
-
-// newBrowser starts a browser. The test fails if the browser reports any errors, for example from
-// scripts or the Content-Security-Policy.
-func newBrowser(t *testing.T) *browser {
-	names := []string{"chromium", "chromium-browser", "google-chrome", "chrome"}
-	i := slices.IndexFunc(names, func(name string) bool { _, err := exec.LookPath(name); return err == nil })
-	if i < 0 {
-		t.Skip("Chromium is not installed")
-	}
-	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(names[i]), chromedp.NoSandbox)
-	ctx, stop := chromedp.NewExecAllocator(context.Background(), options...)
-	ctx, cancel := chromedp.NewContext(ctx)
-	console := chromedp.Console(ctx)
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		for m, err := range console {
-			if err == nil && m.Source != "network" { // network errors are expected, because members are killed
-				t.Error("the browser reports:", m)
-			}
-		}
-	})
-	t.Cleanup(func() {
-		cancel()
-		stop()
-		wg.Wait()
-	})
-	return &browser{t, ctx}
-}
-
-func (b *browser) do(actions ...chromedp.Action[chromedp.Void]) {
-	b.t.Helper()
-	ctx, cancel := context.WithTimeout(b.ctx, time.Minute)
-	defer cancel()
-	if err := chromedp.Do(ctx, actions...); err != nil {
-		b.t.Fatal(err)
-	}
-}
-
-// follow runs an action that leads to another page, and waits until that has loaded.
-func (b *browser) follow(action chromedp.Action[chromedp.Void]) {
-	b.t.Helper()
-	ctx, cancel := context.WithTimeout(b.ctx, time.Minute)
-	defer cancel()
-	if _, err := chromedp.RunResponse(ctx, action); err != nil {
-		b.t.Fatal(err)
-	}
-}
-
-// ask runs an action and returns its result.
-func ask[T any](b *browser, action chromedp.Action[T]) T {
-	b.t.Helper()
-	ctx, cancel := context.WithTimeout(b.ctx, time.Minute)
-	defer cancel()
-	v, err := chromedp.Run(ctx, action)
-	if err != nil {
-		b.t.Fatal(err)
-	}
-	return v
-}
-
-func (b *browser) open(url string) {
-	b.t.Helper()
-	b.do(chromedp.Navigate(url))
-}
-
-func (b *browser) pause(d time.Duration) {
-	b.t.Helper()
-	b.do(chromedp.Sleep(d))
-}
-
-// find opens the members' pages until one of them contains the sentence, and returns that member's
-// ID. It keeps trying, because the leader may change at any time on a busy machine.
-func (b *browser) find(pages map[string]string, sentence string) (id string) {
-	b.t.Helper()
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); b.pause(50 * time.Millisecond) {
-		for id, url := range pages {
-			b.open(url)
-			if strings.Contains(b.text("#health"), sentence) {
-				return id
-			}
-		}
-	}
-	b.t.Fatalf("no page shows %q", sentence)
-	return ""
-}
-
-// see waits until an element contains the given text.
-func (b *browser) see(element, text string) {
-	b.t.Helper()
-	for end := time.Now().Add(30 * time.Second); !strings.Contains(b.text(element), text); b.pause(50 * time.Millisecond) {
-		if time.Now().After(end) {
-			b.t.Fatalf("%s never shows %q, but %q", element, text, b.text(element))
-		}
-	}
-}
-
-func (b *browser) text(element string) string {
-	b.t.Helper()
-	return ask(b, chromedp.Evaluate[string](fmt.Sprintf(`document.querySelector(%q)?.innerText ?? ""`, element)))
-}
-
-// shoot takes full-page screenshots in light and dark mode, at desktop and phone size.
-func (b *browser) shoot(name string) {
-	b.t.Helper()
-	for _, device := range []struct {
-		name          string
-		width, height int64
-	}{{"phone", 390, 844}, {"desktop", 1200, 800}} {
-		for _, theme := range []string{"dark", "light"} {
-			b.do(chromedp.EmulateViewport(device.width, device.height, chromedp.EmulateScale(1.5)))
-			dark := &emulation.MediaFeature{Name: "prefers-color-scheme", Value: theme}
-			if _, err := chromedp.Call(b.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{dark}}); err != nil {
-				b.t.Fatal(err)
-			}
-			b.pause(300 * time.Millisecond) // lets the charts adapt to the new size
-			if overflow := ask(b, chromedp.Evaluate[int](`document.documentElement.scrollWidth - innerWidth`)); overflow > 0 {
-				b.t.Errorf("%s: the page is %d pixels wider than a %s", name, overflow, device.name)
-			}
-			png := ask(b, chromedp.FullScreenshot(100))
-			file := filepath.Join(b.t.ArtifactDir(), fmt.Sprintf("%s-%s-%s.png", name, device.name, theme))
-			if err := os.WriteFile(file, png, 0o600); err != nil {
-				b.t.Fatal(err)
-			}
-		}
-	}
 }

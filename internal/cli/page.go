@@ -24,10 +24,13 @@ func (p *Page) Define(f Flags) {
 	f.BoolVar(&p.Options.Keys, "status-keys", false, "show all keys and values on the status page, to everyone who can open it")
 }
 
-// Check returns an error unless the address is one that only this host can reach.
+// Check returns an error unless the address is one that only this host can reach, or the page is off.
 func (p *Page) Check() (err error) {
 	if input.Bare(p.addr) == "" {
 		p.addr = ""
+		if p.Options.Keys {
+			return BadUsage("--status-keys needs --status-page, such as --status-page 127.0.0.1:8080")
+		}
 		return nil
 	}
 	if input.HasTLSScheme(p.addr) {

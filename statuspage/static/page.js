@@ -20,6 +20,7 @@ const keptPoints = 900;
 const colours = chart => ["two", "one"].slice(-chart.series.length);
 const colour = name => getComputedStyle(document.documentElement).getPropertyValue("--" + name);
 const clock = t => new Date(t * 1000).toISOString().slice(11, 19);
+const lostTitle = document.title.replace(/^.*? - /, "No answer - ");
 let points = [];
 
 function element(parent, name, text, className) {
@@ -68,12 +69,51 @@ function label() {
 	const under = charts[0].plot?.cursor.idx;
 	const point = points[under ?? points.length - 1];
 	if (!point) return;
-	document.getElementById("at").textContent = under == null ? "" : "at " + clock(point[0]);
+	setText(document.getElementById("at"), under == null ? "" : "at " + clock(point[0]));
 	for (const { series, values, text } of charts) {
 		series.forEach(([column, name], i) => {
-			values[i].textContent = point[column] == null ? "" : name + " " + text(point[column]);
+			setText(values[i], point[column] == null ? "" : name + " " + text(point[column]));
 		});
 	}
+}
+
+// The next three functions change as little of the document as they can, so that the browser keeps
+// the user's selection and focus.
+
+function setText(element, text) {
+	if (element.firstChild && text) editText(element.firstChild, text);
+	else element.textContent = text;
+}
+
+// editText replaces only what lies between the unchanged beginning and end of a text node.
+function editText(node, text) {
+	const old = node.data, shorter = Math.min(old.length, text.length);
+	let head = 0, tail = 0;
+	while (head < shorter && old[head] === text[head]) head++;
+	while (head + tail < shorter && old.at(-1 - tail) === text.at(-1 - tail)) tail++;
+	node.replaceData(head, old.length - head - tail, text.slice(head, text.length - tail));
+}
+
+// patch gives now the children of next, which belongs to a document that is thrown away.
+function patch(now, next) {
+	const wanted = [...next.childNodes];
+	let old = now.firstChild;
+	wanted.forEach((node, i) => {
+		const comesLater = old instanceof Element && !old.isEqualNode(node) && wanted.slice(i).some(n => n.isEqualNode(old));
+		if (old?.nodeName !== node.nodeName || comesLater) {
+			now.insertBefore(node, old);
+			return;
+		}
+		if (old instanceof Element) {
+			for (const name of old.getAttributeNames()) if (!node.hasAttribute(name)) old.removeAttribute(name);
+			for (const { name, value } of node.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
+			patch(old, node);
+		} else if (old.data !== node.data) {
+			editText(old, node.data);
+		}
+		old = old.nextSibling;
+	});
+	while (now.childNodes.length > wanted.length) now.lastChild.remove();
 }
 
 async function get(url) {
@@ -86,10 +126,8 @@ async function get(url) {
 async function update() {
 	const page = new DOMParser().parseFromString(await (await get("./")).text(), "text/html");
 	document.title = page.title;
-	for (const id of ["health", "members", "events", "limits"]) {
-		const now = document.getElementById(id), next = page.getElementById(id);
-		if (now.innerHTML !== next.innerHTML) now.replaceChildren(...next.childNodes);
-	}
+	for (const id of ["note", "health", "members", "events", "limits"]) patch(document.getElementById(id), page.getElementById(id));
+	if (document.hidden) return;
 	const more = await (await get("points?after=" + (points.at(-1)?.[0] ?? 0))).json();
 	if (more.length) {
 		points = points.concat(more).slice(-keptPoints);
@@ -98,16 +136,16 @@ async function update() {
 	}
 }
 
+// run also updates a tab in the background, because its title can still be seen.
 let answered = Date.now() / 1000;
 async function run() {
 	const lost = document.getElementById("lost");
 	try {
-		if (!document.hidden) {
-			await update();
-			answered = Date.now() / 1000;
-			lost.hidden = true;
-		}
+		await update();
+		answered = Date.now() / 1000;
+		lost.hidden = true;
 	} catch {
+		document.title = lostTitle;
 		if (lost.hidden) lost.textContent = `This member has not answered since ${clock(answered)} UTC: look at the page of another one. Below is what it knew then.`;
 		lost.hidden = false;
 	}
