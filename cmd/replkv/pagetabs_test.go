@@ -74,7 +74,7 @@ func TestStatusPageQueues(t *testing.T) {
 	var worker sync.WaitGroup
 	defer worker.Wait()
 	defer cancel()
-	plain := replkv.Table[string]{Store: db, Prefix: "tenants/northern-europe/customers/"}
+	plain := replkv.IndexedTable[string]{Store: db, Prefix: "tenants/northern-europe/customers/"}
 	indexed := replkv.IndexedTable[string]{
 		Store:   db,
 		Prefix:  plain.Prefix,
@@ -85,9 +85,9 @@ func TestStatusPageQueues(t *testing.T) {
 		Prefix:      "tenants/northern-europe/outgoing-mails/",
 		MaxAttempts: 1,
 	}
-	_, err := plain.Set(ctx, "ann", "1 High Street")
-	_, indexErr := indexed.Set(ctx, "bob", "2 Low Street")
-	err = errors.Join(err, indexErr, q.PauseGroup(ctx, "example.org"))
+	_, err := indexed.Set(ctx, "ann", "1 High Street")
+	_, plainErr := plain.Set(ctx, "bob", "2 Low Street")
+	err = errors.Join(err, plainErr, q.PauseGroup(ctx, "example.org"))
 	for i := range 30 {
 		_, enqueueErr := q.Enqueue(ctx, map[string]string{"to": fmt.Sprintf("user%d@example.com", i)})
 		err = errors.Join(err, enqueueErr)
@@ -111,6 +111,7 @@ func TestStatusPageQueues(t *testing.T) {
 	b := browse(t, statuspage.New(db, statuspage.Options{Keys: true}))
 	b.click("Queues and indexes")
 	b.see("main", "1 paused group")
+	b.see("main", "lagging")
 	b.shoot("queues")
 	b.follow(chromedp.Click(`a[href$="state=dead"]`))
 	b.see(".job", "550 <user0@example.com>: \"no such user\"\n(in reply to RCPT TO)")
