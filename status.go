@@ -118,8 +118,8 @@ type MemberStatus struct {
 	// Up is true if the member is known to answer the leader. Both Up and Down are false until a new
 	// leader has heard from the member, or has given up on it. Without a leader, Up is false.
 	Up bool
-	// Stopping is true if the member has announced its Shutdown to this one, and has not been heard to
-	// start since.
+	// Stopping is true if the member has announced its Shutdown to this one. It stays true until the
+	// member has run again for three election timeouts.
 	Stopping bool
 	// LastError is the error from the most recent request to this member, or nil if it succeeded.
 	LastError error
@@ -202,7 +202,7 @@ func (db *DB) status() (Status, *health.Facts) {
 		n := db.group.Peer(string(m.ID))
 		row := MemberStatus{
 			Member:       Member{ID: string(m.ID), Addr: string(m.Address), Nonvoter: m.Suffrage != raft.Voter},
-			Stopping:     n.Stopping,
+			Stopping:     n.Restarts(now, db.cfg.ElectionTimeout),
 			LastError:    n.Err,
 			LastContact:  n.Contact,
 			Version:      n.Release.Version,

@@ -32,7 +32,7 @@ type presence int
 
 const (
 	unseen   presence = iota // the member has not been up or down yet
-	awaited                  // the member has never answered
+	awaited                  // the member is down, and was not seen up before
 	present                  // the member answers
 	departed                 // the member has answered before, and is down
 )
@@ -137,7 +137,7 @@ func (r *Recorder) notice(s *replkv.Status) {
 	r.mu.Lock()
 	members := map[string]presence{}
 	for _, m := range s.Members {
-		now, e := nextPresence(r.members[m.ID], m, s.Health.State)
+		now, e := nextPresence(r.members[m.ID], m)
 		members[m.ID] = now
 		if e.Text != "" {
 			news = append(news, e)
@@ -151,8 +151,8 @@ func (r *Recorder) notice(s *replkv.Status) {
 }
 
 // nextPresence returns a member's presence, and an event if that is news. The absence of a member is
-// no alarm if it has not started yet, has announced its stop, or is a spare that the cluster does not miss.
-func nextPresence(was presence, m replkv.MemberStatus, cluster replkv.HealthState) (presence, event) {
+// no alarm if it has not started yet, has announced its stop, or is a spare, as rollouts leave them.
+func nextPresence(was presence, m replkv.MemberStatus) (presence, event) {
 	name := "member " + m.ID
 	switch {
 	case m.Up && was == awaited:
@@ -168,11 +168,11 @@ func nextPresence(was presence, m replkv.MemberStatus, cluster replkv.HealthStat
 	}
 	e := event{Why: dial.ReasonOf(m.LastError).Text}
 	if was == unseen && m.LastContact.IsZero() {
-		e.Text = name + " has not answered since this member started"
+		e.Text = name + " does not answer"
 		return awaited, e
 	}
 	e.Text = name + " went down"
-	e.Bad = cluster != replkv.Healthy
+	e.Bad = !m.Spare
 	return departed, e
 }
 

@@ -49,12 +49,13 @@ func (h *history) run(db *replkv.DB, events *Recorder) {
 		case <-tick.C:
 		}
 		now := newSample(db)
-		if now.at.Sub(before.at) >= 2*sampleEvery { // the process was suspended
+		suspended := now.at.Sub(before.at) >= sampleEvery*3/2
+		if suspended {
 			h.add(gapAt(before.at.Add(sampleEvery)))
 		}
 		h.add(newPoint(&before, &now))
 		before = now
-		if events != nil {
+		if events != nil && !suspended { // a leader that has been suspended takes all others for silent
 			events.notice(&now.Status)
 		}
 	}

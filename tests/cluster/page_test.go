@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -274,24 +275,74 @@ func (c *pageCluster) refuseAlarms() {
 	}
 }
 
+// refuseAlarmsFor looks far more often than the page does, so that it misses no state that could
+// become a red event.
+func (c *pageCluster) refuseAlarmsFor(d time.Duration) {
+	c.t.Helper()
+	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+		for _, i := range c.in.Up() {
+			s := c.DB(i).Status()
+			if s.Health.Cause == replkv.CauseNoLeader {
+				c.t.Fatalf("member %d is %v", i, s.Health)
+			}
+			for _, m := range s.Members {
+				if s.LeaderID != "" && m.Down && !m.Stopping {
+					c.t.Fatalf("member %d takes %s for crashed: %v", i, m.ID, m.LastError)
+				}
+			}
+		}
+	}
+	c.refuseAlarms()
+}
+
 func TestStartAndRolloutRaiseNoAlarm(t *testing.T) {
+	for name, manual := range map[string]bool{"with Voters": false, "with fixed members": true} {
+		t.Run(name, func(t *testing.T) {
+			withPages(t, func(t *testing.T, c *pageCluster) {
+				c.manual = manual
+				c.separate(3, 40*time.Millisecond) // so that a transfer takes time
+				for i := range 3 {
+					time.Sleep(3 * time.Second)
+					c.start(i)
+				}
+				c.refuseAlarmsFor(5 * time.Second)
+				c.keepExpiring()
+				for i := range 3 {
+					c.Lead(i)
+					time.Sleep(2 * time.Second)
+					c.Stop(i)
+					time.Sleep(time.Duration(i) * 5 * time.Second)
+					c.start(i)
+					c.refuseAlarmsFor(3 * time.Second)
+				}
+			})
+		})
+	}
+}
+
+// Followers do not call each other, so the latest request from one to another can be old.
+func TestOldErrorDoesNotCountAfterATransfer(t *testing.T) {
 	withPages(t, func(t *testing.T, c *pageCluster) {
-		for i := range 3 {
-			c.Delay(i, (i+1)%3, 20*time.Millisecond) // so that a transfer takes time
-			c.Delay((i+1)%3, i, 20*time.Millisecond)
-			c.start(i)
-			time.Sleep(3 * time.Second)
-		}
-		c.WaitReady()
-		c.keepExpiring()
-		c.refuseAlarms()
-		for i := range 3 {
-			c.Lead(i)
-			c.Stop(i)
-			time.Sleep(time.Duration(i) * 5 * time.Second)
-			c.start(i)
-			c.refuseAlarms()
-		}
+		c.manual = true
+		c.startHealthy()
+		c.Crash(2)
+		c.Lead(1) // it fails to reach member 2
+		time.Sleep(2 * time.Second)
+		c.Lead(0)
+		c.start(2)
+		c.awaitText(0, greenBanner)
+		c.Delay(1, 2, 200*time.Millisecond)
+		time.Sleep(10 * time.Second)
+		var transfer sync.WaitGroup
+		defer transfer.Wait()
+		transfer.Go(func() { c.Lead(1) })
+		c.watch("the new leader to be healthy", func() bool {
+			s := c.DB(1).Status()
+			if s.Role == "leader" && slices.ContainsFunc(s.Members, func(m replkv.MemberStatus) bool { return m.Down }) {
+				t.Fatalf("the new leader is %v", s.Health)
+			}
+			return s.Role == "leader" && s.Health.State == replkv.Healthy
+		})
 	})
 }
 

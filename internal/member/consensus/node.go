@@ -101,8 +101,10 @@ type Node struct {
 
 	seal seal
 
-	counted  atomic.Uint64 // the latest term whose downtime has been counted
-	counting wait.Lock     // held while that is done
+	counted atomic.Uint64 // the latest term whose downtime has been counted
+
+	bootstrapped atomic.Pointer[time.Time] // may be nil
+	counting     wait.Lock                 // held while that is done
 
 	retiming sync.Mutex // held while raft's timeouts are changed
 
@@ -283,9 +285,18 @@ func (n *Node) CheckFutures() error {
 
 // Bootstrap writes the first entry of a new cluster to the empty log.
 func (n *Node) Bootstrap(c raft.Configuration) error {
+	n.bootstrapped.Store(new(time.Now()))
 	future := n.Raft().BootstrapCluster(c)
 	n.endWithRaft(future)
 	return future.Error()
+}
+
+// Bootstrapped returns when Bootstrap was called, or the zero time.
+func (n *Node) Bootstrapped() time.Time {
+	if at := n.bootstrapped.Load(); at != nil {
+		return *at
+	}
+	return time.Time{}
 }
 
 // Snapshot takes a snapshot and truncates the log.

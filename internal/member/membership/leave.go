@@ -28,7 +28,7 @@ var ErrNoSuccessor = errors.New("the member has stopped without a successor")
 const keepQuorumFor = 25 * time.Second
 
 // Stop makes this member say that it is stopping. It tells all members, because any of them may
-// lead next.
+// lead next, and would otherwise report a crash.
 func (g *Group) Stop() {
 	voters := slices.DeleteFunc(g.Members(), func(m kv.Member) bool { return m.Nonvoter })
 	g.standing.change(func(s *autopilot.Standing) {
@@ -38,7 +38,7 @@ func (g *Group) Stop() {
 			s.LastVoters = voters
 		}
 	})
-	if !g.manages() {
+	if !g.hasLineage() {
 		return
 	}
 	for _, m := range g.Members() {

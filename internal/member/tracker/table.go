@@ -51,7 +51,9 @@ type Peer struct {
 	Stopping  bool // its latest start has said that it is stopping
 	Voteless  bool // it has refused to vote since the latest change of leader, because it may not
 	progress
-	failing time.Time // since when all requests have failed, or zero
+	errIsOld bool      // Err is from before the latest change of leader
+	returned time.Time // when it last started after it had said that it was stopping
+	failing  time.Time // since when all requests have failed, or zero
 	// start is that of the latest process that was accepted. twin is one that was refused beside
 	// it, since twinSince.
 	start, twin command.Start
@@ -79,6 +81,7 @@ func (n *Table) Note(id string, err error) {
 	defer n.mu.Unlock()
 	x := n.of(id)
 	x.Err = err
+	x.errIsOld = false
 	x.reached(err == nil)
 	if err == nil {
 		x.Contact, x.Called = time.Now(), time.Time{}
@@ -126,6 +129,7 @@ func (n *Table) Elected() {
 	for _, x := range n.by {
 		x.progress = progress{Followed: x.Followed}
 		x.Voteless = false
+		x.errIsOld = true
 	}
 }
 
@@ -273,8 +277,9 @@ func (n *Table) Arrives(id transport.Identity, start, known command.Start, led t
 		led = x.Contact
 	}
 	if start == known || x.start != known || x.OwnAddr == "" || id.Addr == x.OwnAddr || time.Since(led) > timeout {
-		if x.start != start && x.start != (command.Start{}) {
+		if x.Stopping && x.start != start && x.start != (command.Start{}) {
 			x.Stopping = false
+			x.returned = time.Now()
 		}
 		x.start = start
 		return nil

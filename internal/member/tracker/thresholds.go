@@ -20,7 +20,7 @@ const FarBehindEntries = 10_000
 func (p Peer) FarBehind(last uint64) bool { return p.Matched > 0 && p.Matched+FarBehindEntries < last }
 
 // Follows reports whether the verdict counts the peer as a follower. A new leader gives its
-// followers time, except those that have already failed, such as its predecessor.
+// followers time, except those to which its requests fail, such as its predecessor.
 func (p Peer) Follows(now time.Time, timeout time.Duration) bool {
 	return !p.failedBefore(now, timeout) && now.Sub(p.Followed) <= timeouts.SilentFollower.Of(timeout)
 }
@@ -38,7 +38,13 @@ func (p Peer) Up(now time.Time, timeout time.Duration) bool {
 }
 
 func (p Peer) failedBefore(now time.Time, timeout time.Duration) bool {
-	return p.Matched == 0 && p.Err != nil && now.Sub(p.Contact) > timeout
+	return p.Matched == 0 && p.Err != nil && !p.errIsOld && now.Sub(p.Contact) > timeout
+}
+
+// Restarts reports whether the peer has announced its stop, or has only just come back from it. In
+// that time it can still be down from the stop, but not yet from a new fault.
+func (p Peer) Restarts(now time.Time, timeout time.Duration) bool {
+	return p.Stopping || now.Sub(p.returned) < timeouts.SilentFollower.Of(timeout)
 }
 
 // KeepsUp reports whether the peer has all that the leader had a moment ago. A successor must.
