@@ -42,6 +42,9 @@ func NewCluster(t testing.TB, n int, opts ...Option) *Cluster {
 	if err := c.in.Start(); err != nil {
 		t.Fatalf("replkvtest: %v", err)
 	}
+	c.wait("the end of the first election", func() bool {
+		return !slices.ContainsFunc(c.in.Up(), func(i int) bool { return c.DB(i).Status().Health.Cause == replkv.CauseElection })
+	})
 	return c
 }
 

@@ -94,10 +94,17 @@ func (d *distrust) takes(n timeouts.Multiple) time.Duration {
 // run probes a new leader at once, then once per election timeout, and more often while it has a
 // fault or has not heard from all voters yet.
 func (d *distrust) run() {
+	var awaited time.Duration // the latest pause for a voter, most of which answer within moments
 	for ctx := d.node.cfg.Ctx; ctx.Err() == nil; {
 		pause := d.takes(1)
-		if !d.faultySince.IsZero() || d.awaitsVoter() {
+		switch {
+		case !d.faultySince.IsZero():
 			pause = d.takes(timeouts.Round)
+		case d.awaitsVoter():
+			awaited = min(max(2*awaited, d.takes(timeouts.PollMemory)), d.takes(timeouts.Round))
+			pause = awaited
+		default:
+			awaited = 0
 		}
 		wait.Pause(ctx, d.node.Leadership().Done(), pause)
 		d.check()
