@@ -103,7 +103,7 @@ func TestInAnApplication(t *testing.T) {
 		for _, guess := range []string{"/value?key=payroll/ann", "/key?name=payroll/ann", "/value?key=mails/values/" + mailID, "/jobs?queue=payroll/jobs/&state=ready"} {
 			w := httptest.NewRecorder()
 			page.ServeHTTP(w, httptest.NewRequest("GET", guess, nil))
-			lacks(t, w.Body.String(), "classified", hiddenID, "Ready 1", "is paused")
+			lacks(t, w.Body.String(), "classified", hiddenID, "Ready 1", "is paused", "hides")
 		}
 	})
 }

@@ -18,7 +18,8 @@ const (
 	keysTimeout   = 5 * time.Second
 	searchTimeout = 4 * time.Second // leaves time to show what was found
 	leaderTimeout = time.Second     // for each question that needs the leader
-	keysAtOnce    = 4               // concurrent requests, on each of the two tabs
+	slotTimeout   = time.Second     // leaves time for the request itself
+	keysAtOnce    = 4               // concurrent requests, for keys, for searches and for jobs
 	readBytes     = 1 << 20         // total size of the values read; reading stops after the one that exceeds it
 )
 
@@ -50,17 +51,16 @@ func newBrowser(db *replkv.DB, hide func(key string) bool) *browser {
 	}
 }
 
-// routes returns the handlers by their paths. Each tab has its own slots, so that long searches for
-// queues do not hold up the keys.
+// routes returns the handlers by their paths. Searches for queues can take long, so they have slots
+// of their own.
 func (b *browser) routes() map[string]http.Handler {
 	keys := make(chan struct{}, keysAtOnce)
-	layers := make(chan struct{}, keysAtOnce)
 	return map[string]http.Handler{
 		"/keys":   b.limited("keys", keys, b.list),
 		"/key":    b.limited("keys", keys, b.show),
 		"/value":  b.limited("keys", keys, b.download),
-		"/layers": b.limited("layers", layers, b.layers),
-		"/jobs":   b.limited("layers", layers, b.jobs),
+		"/layers": b.limited("layers", make(chan struct{}, keysAtOnce), b.layers),
+		"/jobs":   b.limited("layers", make(chan struct{}, keysAtOnce), b.jobs),
 	}
 }
 
@@ -72,7 +72,11 @@ func (b *browser) limited(tab string, slots chan struct{}, answer func(http.Resp
 		Tab:    tab,
 	}
 	var late bytes.Buffer
-	if err := pages.ExecuteTemplate(&late, "late", top); err != nil {
+	timedOut := form{
+		header: top,
+		Error:  "The member did not read the keys in time. Try again. If this goes on, check its disk.",
+	}
+	if err := pages.ExecuteTemplate(&late, "unavailable", timedOut); err != nil {
 		late.WriteString(err.Error())
 	}
 	h := func(w http.ResponseWriter, r *http.Request) {
@@ -82,8 +86,11 @@ func (b *browser) limited(tab string, slots chan struct{}, answer func(http.Resp
 		case slots <- struct{}{}:
 			defer func() { <-slots }()
 			answer(w, r, top)
-		case <-r.Context().Done():
-			http.Error(w, "", http.StatusServiceUnavailable)
+		case <-time.After(slotTimeout):
+			renderAs(w, http.StatusServiceUnavailable, "unavailable", form{
+				header: top,
+				Error:  "Too many other requests for this tab are in progress. Try again.",
+			})
 		}
 	}
 	return http.TimeoutHandler(http.HandlerFunc(h), keysTimeout, late.String())

@@ -115,9 +115,13 @@ func newPoint(before, now *sample) point {
 			}
 		}
 	}
+	allWrites := rate(uint64(max(0, now.Revision-before.Revision)))
+	if before.Health.State == replkv.Unavailable || before.Health.Cause == replkv.CauseCatchingUp {
+		allWrites = number(math.NaN()) // this member may have applied old writes
+	}
 	return point{
 		seconds(now.at),
-		rate(uint64(max(0, now.Revision-before.Revision))),
+		allWrites,
 		rate(now.Writes - before.Writes),
 		rate(now.Reads - before.Reads),
 		p99(before.WriteLatency, now.WriteLatency), // ms

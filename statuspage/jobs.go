@@ -3,10 +3,7 @@ package statuspage
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"iter"
 	"net/http"
-	"strconv"
 	"strings"
 	"time"
 
@@ -23,11 +20,14 @@ const (
 // jobsPage contains the data for the list of a queue's jobs in one state.
 type jobsPage struct {
 	form
-	Queue inventory.Queue
-	State queue.State
-	Jobs  []job
-	Skip  int // how many jobs are on the earlier pages
-	More  bool
+	Queue  inventory.Queue
+	State  queue.State
+	Jobs   []job
+	Hidden bool // Hide has left out jobs
+	// A page begins after the key of a job, so that jobs that end meanwhile do not shift the pages.
+	HasPrevious bool
+	Previous    string // "" if the previous page is the first
+	Next        string // "" if this page is the last
 }
 
 // job is an entry in that list.
@@ -47,41 +47,36 @@ func (b *browser) jobs(w http.ResponseWriter, r *http.Request, top header) {
 		Queue: inventory.Queue{Prefix: r.FormValue("queue")},
 		State: cmp.Or(queue.State(r.FormValue("state")), inventory.States[0]),
 	}
-	if skip := r.FormValue("skip"); skip != "" {
-		n, err := strconv.ParseUint(skip, 10, 30)
-		if err != nil {
-			p.Error = fmt.Sprintf("%q is not a number of jobs to skip.", skip)
-		}
-		p.Skip = int(n)
-	}
-	if p.Error == "" {
-		ctx, cancel := withinSearchTime(r)
-		defer cancel()
-		p.fail(b.readJobs(ctx, p))
-	}
+	ctx, cancel := withinSearchTime(r)
+	defer cancel()
+	p.fail(b.readJobs(ctx, p, r.FormValue("after")))
 	render(w, "jobs", p)
 }
 
 // readJobs fills the page. It counts last, because a large queue may use up the time.
-func (b *browser) readJobs(ctx context.Context, p *jobsPage) error {
-	store := &visibleJobs{
+func (b *browser) readJobs(ctx context.Context, p *jobsPage, after string) error {
+	store := &jobCursor{
 		Store: b.local,
 		hide:  b.hide,
-		skip:  p.Skip,
+		after: after,
 	}
+	size := 0
 	for j, err := range inventory.Jobs(ctx, store, p.Queue.Prefix, p.State) {
 		if err != nil {
 			return err
 		}
-		if len(p.Jobs) == jobsOnPage {
-			p.More = true
+		if len(p.Jobs) == jobsOnPage || size > readBytes {
+			p.Next = store.scanned[len(p.Jobs)-1]
 			break
 		}
 		p.Jobs = append(p.Jobs, showJob(j, time.Now()))
+		size += len(j.Value)
 	}
+	p.Previous, p.HasPrevious = store.previous()
 	// The counts include hidden jobs, so they must not reveal a queue whose keys are all hidden.
 	hidden, err := b.allHidden(ctx, p.Queue.Prefix, 0)
 	if err == nil && (!hidden || len(p.Jobs) > 0) {
+		p.Hidden = store.hidden
 		p.Queue, err = inventory.Describe(ctx, b.local, p.Queue.Prefix, b.hide)
 	}
 	if ctx.Err() != nil {
@@ -115,12 +110,6 @@ func showJob(j inventory.Job, now time.Time) job {
 	return shown
 }
 
-// Previous returns how many jobs come before the previous page.
-func (p *jobsPage) Previous() int { return max(0, p.Skip-jobsOnPage) }
-
-// Next returns how many jobs come before the next page.
-func (p *jobsPage) Next() int { return p.Skip + len(p.Jobs) }
-
 // Groups returns the first paused groups.
 func (p *jobsPage) Groups() []string {
 	return p.Queue.PausedGroups[:min(len(p.Queue.PausedGroups), groupsShown)]
@@ -128,32 +117,3 @@ func (p *jobsPage) Groups() []string {
 
 // OtherGroups returns how many paused groups Groups leaves out.
 func (p *jobsPage) OtherGroups() int { return len(p.Queue.PausedGroups) - len(p.Groups()) }
-
-// visibleJobs is a store without the hidden keys, whose scans together leave out their first items.
-// A queue scans one key for each job, so the values of the jobs on earlier pages are not read.
-type visibleJobs struct {
-	kv.Store
-	hide func(key string) bool
-	skip int
-}
-
-func (s *visibleJobs) Get(ctx context.Context, key string, opts ...kv.GetOption) (kv.Item, error) {
-	if s.hide(key) {
-		return kv.Item{}, kv.ErrNotFound
-	}
-	return s.Store.Get(ctx, key, opts...)
-}
-
-func (s *visibleJobs) Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) iter.Seq2[kv.Item, error] {
-	return func(yield func(kv.Item, error) bool) {
-		for item, err := range s.Store.Scan(ctx, r, opts...) {
-			switch {
-			case err == nil && s.hide(item.Key):
-			case err == nil && s.skip > 0:
-				s.skip--
-			case !yield(item, err):
-				return
-			}
-		}
-	}
-}

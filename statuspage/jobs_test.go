@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -32,7 +33,7 @@ func work(t *testing.T, q queue.Queue[string]) {
 	worker.Go(func() {
 		q.Work(ctx, 1, func(ctx context.Context, j *queue.Job[string]) error {
 			if j.Value == "fails" {
-				return errors.New("550 \"<b>ann</b>\" is unknown\nsecond line")
+				return errors.New("550 \"<b>ann</b>\" is unknown\nsecond \u202eline")
 			}
 			<-ctx.Done()
 			return ctx.Err()
@@ -70,10 +71,10 @@ func TestEachCountLeadsToItsJobs(t *testing.T) {
 		for _, count := range counts {
 			page := click(t, h, count[0], "1")
 			want := map[string][]string{
-				"dead":    {ids["fails"], "&#34;fails&#34;", "Died 3 min ago (2000-01-01 ", "550 &#34;&lt;b&gt;ann&lt;/b&gt;&#34; is unknown\nsecond line"},
+				"dead":    {ids["fails"], "&#34;fails&#34;", "Died 3 min ago (2000-01-01 ", "550 &#34;&lt;b&gt;ann&lt;/b&gt;&#34; is unknown\nsecond \\u202eline"},
 				"running": {ids["runs"], "&#34;runs&#34;", "Started 2 min ago", fmt.Sprintf(":%d</code>", os.Getpid())},
 				"ready":   {ids["waits"], "&#34;waits&#34;", "Due 1 min ago"},
-				"delayed": {ids["later"], "&#34;later&#34;", "Due in 1 h"},
+				"delayed": {ids["later"], "&#34;later&#34;", "Due in 1 h 30 min"},
 			}
 			wants(t, page, want[count[1]]...)
 			wants(t, page, "The queue is paused", "<code>&lt;i&gt;</code>", "Running 1<", "Dead 1<")
@@ -83,6 +84,8 @@ func TestEachCountLeadsToItsJobs(t *testing.T) {
 		}
 	})
 }
+
+var jobID = regexp.MustCompile(`<h2>(\w+)</h2>`)
 
 func TestJobsOnSeveralPages(t *testing.T) {
 	withKeys(t, func(t *testing.T, db *replkv.DB, h http.Handler) {
@@ -102,17 +105,62 @@ func TestJobsOnSeveralPages(t *testing.T) {
 				t.Errorf("job %d is listed %d times", i, n)
 			}
 		}
-		if click(t, h, third, "Previous jobs") != second {
-			t.Error("the previous page is not the one that led here")
+		if click(t, h, third, "Previous jobs") != second || click(t, h, second, "Previous jobs") != first {
+			t.Error("the previous pages are not those that led here")
+		}
+		for _, id := range jobID.FindAllStringSubmatch(first, 5) {
+			if err := q.Abort(t.Context(), id[1]); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got, want := jobID.FindAllString(click(t, h, first, "Next jobs"), -1), jobID.FindAllString(second, -1); !slices.Equal(got, want) {
+			t.Errorf("after jobs of the first page have ended, the second has %q, want %q", got, want)
 		}
 		for query, want := range map[string]string{
-			"queue=q/&state=lost":  "is not a state of a job",
-			"queue=q/&skip=-1":     "is not a number of jobs",
-			"queue=q/&skip=999":    "There are no more running jobs",
-			"state=dead":           "has no Prefix",
-			"queue=no/&state=dead": "There are no dead jobs",
+			"queue=q/&state=lost":          "is not a state of a job",
+			"queue=q/&state=ready&after=z": "There are no more ready jobs",
+			"state=dead":                   "has no Prefix",
+			"queue=no/&state=dead":         "There are no dead jobs",
 		} {
 			wants(t, get(t, h, "/jobs?"+query), want)
 		}
+	})
+}
+
+func TestLargeJobs(t *testing.T) {
+	withKeys(t, func(t *testing.T, db *replkv.DB, h http.Handler) {
+		q := queue.Queue[string]{Store: db, Prefix: "q/"}
+		value := strings.Repeat("x", readBytes*2/3)
+		for range 3 {
+			enqueue(t, q, value)
+		}
+		page := get(t, h, "/jobs?queue=q/&state=ready")
+		if first, second := jobID.FindAllString(page, -1), jobID.FindAllString(click(t, h, page, "Next jobs"), -1); len(first) != 2 || len(second) != 1 {
+			t.Errorf("the pages have %d and %d jobs, want 2 and 1", len(first), len(second))
+		}
+		if got := click(t, h, page, "Download the whole value"); got != `"`+value+`"` {
+			t.Errorf("the download has %d bytes, want %d", len(got), len(value)+2)
+		}
+	})
+}
+
+func TestGroupsAndHiddenJobs(t *testing.T) {
+	withKeys(t, func(t *testing.T, db *replkv.DB, h http.Handler) {
+		q := queue.Queue[string]{Store: db, Prefix: "q/"}
+		first := enqueue(t, q, "first", queue.Group("g"))
+		enqueue(t, q, "second", queue.Group("g"))
+		for i := range groupsShown + 2 {
+			if err := q.PauseGroup(t.Context(), fmt.Sprint(i)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		wants(t, get(t, h, "/jobs?queue=q/&state=delayed"), "Waits for its group", "second", "</code>, and 2 more")
+		hiding := New(db, Options{
+			Keys: true,
+			Hide: func(key string) bool { return strings.HasPrefix(key, "q/waiting/ready/") },
+		})
+		page := get(t, hiding, "/jobs?queue=q/&state=ready")
+		wants(t, page, "Ready 1", "The application hides these jobs")
+		lacks(t, page, "There are no", first)
 	})
 }

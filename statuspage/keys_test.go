@@ -87,7 +87,7 @@ func TestKeyShowsItsTimeLeft(t *testing.T) {
 			}
 		}
 		time.Sleep(29500 * time.Millisecond)
-		wants(t, get(t, h, "/key?key=ttl"), "This key expires in 9 min (2000-01-01 00:10:")
+		wants(t, get(t, h, "/key?key=ttl"), "This key expires in 9 min 30 s (2000-01-01 00:10:")
 		wants(t, get(t, h, "/key?key=leased"), "This key expires in 30 s")
 		kept := set(t, db, "leased", "for good")
 		lacks(t, get(t, h, "/key?key=leased")+get(t, h, fmt.Sprint("/key?key=leased&revision=", kept-1)), "expire")

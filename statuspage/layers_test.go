@@ -76,6 +76,7 @@ func TestSearchWithoutQuorum(t *testing.T) {
 			t.Fatal(err)
 		}
 		page := New(cluster.DB(0), Options{Keys: true})
+		wants(t, get(t, page, "/layers"), "mails/") // after this, the member has the job
 		cluster.Partition()
 		waitForEvent(t, page, "has no quorum")
 		began := time.Now()
@@ -110,13 +111,14 @@ func TestSlowSearchesDoNotHoldUpTheKeys(t *testing.T) {
 			searches.Go(func() {
 				w := httptest.NewRecorder()
 				page.ServeHTTP(w, httptest.NewRequest("GET", "/layers", nil))
-				if body := w.Body.String(); w.Code != http.StatusServiceUnavailable || !strings.Contains(body, "in time") || !strings.Contains(body, "Overview") {
+				if body := w.Body.String(); w.Code != http.StatusServiceUnavailable || !strings.Contains(body, "Try again") || !strings.Contains(body, "Overview") {
 					t.Errorf("a search that hangs gets status %d, and no page with tabs: %s", w.Code, body)
 				}
 			})
 		}
 		synctest.Wait()
 		wants(t, get(t, page, "/keys?prefix=fast"), "shown")
+		wants(t, get(t, page, "/jobs?queue=other/"), "There are no running jobs")
 		searches.Wait()
 	})
 }

@@ -25,7 +25,8 @@ type Options struct {
 	Keys bool
 	// Hide reports whether the key browser must leave a key out of its lists, and must not show its value. It may be nil.
 	// A folder is left out if its first 1,000 keys are all hidden, and a queue if all its keys are. The list of a queue's jobs
-	// leaves out the same keys and values, but its counts include them.
+	// leaves out the same keys and values, but its counts include them. A job's error is in another key
+	// than its value, so hide the whole queue if errors may quote values.
 	// Hiding a table's whole prefix also hides its indexes, unless it has its own IndexPrefix,
 	// or is in a Sub whose prefix ends with a letter or a digit.
 	Hide func(key string) bool

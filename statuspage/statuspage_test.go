@@ -275,6 +275,10 @@ func TestPoints(t *testing.T) {
 	if some := h.since(float64(all[keptPoints-3][0])); len(some) != 2 {
 		t.Errorf("%d new points, want 2", len(some))
 	}
+	cutOff := sample{Status: replkv.Status{Health: replkv.Health{State: replkv.Unavailable}}, Metrics: before, at: now.Add(-sampleEvery)}
+	if p := newPoint(&cutOff, &sample{m, *s, now}); !math.IsNaN(float64(p[1])) {
+		t.Errorf("a member that catches up counts %v writes a second", p[1])
+	}
 	follower(s)
 	b, err := json.Marshal(newPoint(&sample{m, *s, now.Add(-sampleEvery)}, &sample{m, *s, now}))
 	if err != nil || !strings.HasPrefix(string(b), "[1797508800,0,0,0,null,null,3,null,") {

@@ -18,8 +18,8 @@ const (
 // shownValue is the beginning of a value, as a page shows it.
 type shownValue struct {
 	Text string
-	Hex  bool // Text is a hex dump
-	Rest int  // how many bytes Text leaves out
+	Hex  bool  // Text is a hex dump
+	Rest int64 // how many bytes Text leaves out
 
 	// Key and Revision lead to the whole value. Revision is 0 for the newest.
 	Key      string
@@ -31,7 +31,7 @@ type shownValue struct {
 func showValue(item replkv.Item, asHex bool) shownValue {
 	head := item.Value[:min(len(item.Value), shownBytes)]
 	v := shownValue{
-		Rest:     len(item.Value) - len(head),
+		Rest:     int64(len(item.Value) - len(head)),
 		Key:      item.Key,
 		Revision: item.ModRevision,
 	}
