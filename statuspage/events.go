@@ -34,6 +34,7 @@ const (
 	unseen   presence = iota // the member has not been up or down yet
 	awaited                  // the member is down, and was not seen up before
 	present                  // the member answers
+	stopped                  // the member has announced its stop, and is down
 	departed                 // the member has answered before, and is down
 )
 
@@ -157,14 +158,14 @@ func nextPresence(was presence, m replkv.MemberStatus) (presence, event) {
 	switch {
 	case m.Up && was == awaited:
 		return present, event{Text: name + " answers"}
-	case m.Up && was == departed:
+	case m.Up && (was == stopped || was == departed):
 		return present, event{Text: name + " came back"}
 	case m.Up:
 		return present, event{}
-	case !m.Down || was == awaited || was == departed:
+	case !m.Down || was == awaited || was == departed || was == stopped && m.Stopping:
 		return was, event{}
 	case m.Stopping:
-		return departed, event{Text: name + " was shut down"}
+		return stopped, event{Text: name + " was shut down"}
 	}
 	e := event{Why: dial.ReasonOf(m.LastError).Text}
 	if was == unseen && m.LastContact.IsZero() {

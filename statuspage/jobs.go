@@ -25,6 +25,7 @@ type jobsPage struct {
 	Jobs   []job
 	Hidden bool // Hide has left out jobs
 	// A page begins after the key of a job, so that jobs that end meanwhile do not shift the pages.
+	First       bool
 	HasPrevious bool
 	Previous    string // "" if the previous page is the first
 	Next        string // "" if this page is the last
@@ -60,23 +61,22 @@ func (b *browser) readJobs(ctx context.Context, p *jobsPage, after string) error
 		hide:  b.hide,
 		after: after,
 	}
-	size := 0
 	for j, err := range inventory.Jobs(ctx, store, p.Queue.Prefix, p.State) {
 		if err != nil {
 			return err
 		}
-		if len(p.Jobs) == jobsOnPage || size > readBytes {
+		if len(p.Jobs) == jobsOnPage {
 			p.Next = store.scanned[len(p.Jobs)-1]
 			break
 		}
 		p.Jobs = append(p.Jobs, showJob(j, time.Now()))
-		size += len(j.Value)
 	}
+	p.First = after == ""
 	p.Previous, p.HasPrevious = store.previous()
 	// The counts include hidden jobs, so they must not reveal a queue whose keys are all hidden.
 	hidden, err := b.allHidden(ctx, p.Queue.Prefix, 0)
 	if err == nil && (!hidden || len(p.Jobs) > 0) {
-		p.Hidden = store.hidden
+		p.Hidden = store.hidden && p.First // on other pages, it would reveal where a hidden key sorts
 		p.Queue, err = inventory.Describe(ctx, b.local, p.Queue.Prefix, b.hide)
 	}
 	if ctx.Err() != nil {
@@ -93,7 +93,7 @@ func showJob(j inventory.Job, now time.Time) job {
 		Error:    escapeInvisible(strings.ToValidUTF8(j.LastError, "\uFFFD")),
 	}
 	if j.Err == nil {
-		shown.Value = new(showValue(kv.Item{Key: j.ValueKey, Value: j.Value}, false))
+		shown.Value = new(showValue(kv.Item{Key: j.ValueKey, Value: j.Value}, false, shownBytes))
 	}
 	switch when := j.When(); {
 	case when.IsZero() && j.State == queue.Delayed:

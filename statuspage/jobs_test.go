@@ -130,13 +130,13 @@ func TestJobsOnSeveralPages(t *testing.T) {
 func TestLargeJobs(t *testing.T) {
 	withKeys(t, func(t *testing.T, db *replkv.DB, h http.Handler) {
 		q := queue.Queue[string]{Store: db, Prefix: "q/"}
-		value := strings.Repeat("x", readBytes*2/3)
-		for range 3 {
+		value := strings.Repeat("x", 200<<10)
+		for range jobsOnPage + 1 {
 			enqueue(t, q, value)
 		}
 		page := get(t, h, "/jobs?queue=q/&state=ready")
-		if first, second := jobID.FindAllString(page, -1), jobID.FindAllString(click(t, h, page, "Next jobs"), -1); len(first) != 2 || len(second) != 1 {
-			t.Errorf("the pages have %d and %d jobs, want 2 and 1", len(first), len(second))
+		if len(page) > 2*jobsOnPage*shownBytes || click(t, h, click(t, h, page, "Next jobs"), "Previous jobs") != page {
+			t.Errorf("the first page has %d bytes, or the second does not lead back to it", len(page))
 		}
 		if got := click(t, h, page, "Download the whole value"); got != `"`+value+`"` {
 			t.Errorf("the download has %d bytes, want %d", len(got), len(value)+2)
@@ -162,5 +162,8 @@ func TestGroupsAndHiddenJobs(t *testing.T) {
 		page := get(t, hiding, "/jobs?queue=q/&state=ready")
 		wants(t, page, "Ready 1", "The application hides these jobs")
 		lacks(t, page, "There are no", first)
+		if get(t, hiding, "/jobs?queue=q/&state=ready&after=q/") != get(t, hiding, "/jobs?queue=q/&state=ready&after=z") {
+			t.Error("the page reveals whether a hidden key follows the cursor")
+		}
 	})
 }

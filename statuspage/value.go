@@ -26,9 +26,9 @@ type shownValue struct {
 	Revision replkv.Revision
 }
 
-// showValue presents a value as indented JSON or as text. It uses a hex dump if the user has
-// requested that, or if the value is not text.
-func showValue(item replkv.Item, asHex bool) shownValue {
+// showValue presents a value as text, or as indented JSON if it has at most maxJSONBytes. It uses a
+// hex dump if the user has requested that, or if the value is not text.
+func showValue(item replkv.Item, asHex bool, maxJSONBytes int) shownValue {
 	head := item.Value[:min(len(item.Value), shownBytes)]
 	v := shownValue{
 		Rest:     int64(len(item.Value) - len(head)),
@@ -43,8 +43,10 @@ func showValue(item replkv.Item, asHex bool) shownValue {
 		v.Hex = true
 		return v
 	}
-	if indented := indentJSON(item.Value); indented != "" {
-		return shownValue{Text: escapeInvisible(indented)}
+	if len(item.Value) <= maxJSONBytes {
+		if indented := indentJSON(item.Value); indented != "" {
+			return shownValue{Text: escapeInvisible(indented)}
+		}
 	}
 	v.Text = escapeInvisible(strings.ToValidUTF8(string(head), "")) // the last character may have been cut off
 	return v

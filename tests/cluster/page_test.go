@@ -211,6 +211,17 @@ func TestFollowerReportsALossAndAReturn(t *testing.T) {
 	})
 }
 
+func TestCrashRightAfterARestartIsAnAlarm(t *testing.T) {
+	withPages(t, func(t *testing.T, c *pageCluster) {
+		c.startHealthy()
+		c.Stop(2)
+		c.start(2)
+		c.Lead(2) // the next leader takes it for down sooner than it would a follower
+		c.Crash(2)
+		c.awaitText(0, "member m2 went down")
+	})
+}
+
 func TestDeadLeaderHasNoLag(t *testing.T) {
 	withPages(t, func(t *testing.T, c *pageCluster) {
 		c.startHealthy()

@@ -42,7 +42,7 @@ func (p Peer) failedBefore(now time.Time, timeout time.Duration) bool {
 }
 
 // Restarts reports whether the peer has announced its stop, or has only just come back from it. In
-// that time it can still be down from the stop, but not yet from a new fault.
+// that time it can still be down from the stop.
 func (p Peer) Restarts(now time.Time, timeout time.Duration) bool {
 	return p.Stopping || now.Sub(p.returned) < timeouts.SilentFollower.Of(timeout)
 }
