@@ -19,7 +19,7 @@ func TestLateExpiryDegrades(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 3, patient(30*time.Second))
 		c.Lead(0)
-		for i := range 16 {
+		for i := range 32 { // so that the delay outlasts the pause between two probes of a follower
 			var txn replkv.Txn
 			for j := range 1000 {
 				op := replkv.SetOp(fmt.Sprint(i, "/", j), nil)
