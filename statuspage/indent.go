@@ -14,10 +14,10 @@ const (
 )
 
 // indentJSON returns an indented copy of a JSON object or array. It returns "" for other values,
-// and for those beyond the limits. Only white space changes, so numbers and the order of fields
+// and for those beyond maxBytes or the limits. Only white space changes, so numbers and the order of fields
 // stay as they are.
-func indentJSON(value []byte) string {
-	if len(value) > mostJSONBytes {
+func indentJSON(value []byte, maxBytes int) string {
+	if len(value) > maxBytes {
 		return ""
 	}
 	tokens := json.NewDecoder(bytes.NewReader(value))

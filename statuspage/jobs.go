@@ -25,8 +25,8 @@ type jobsPage struct {
 	Jobs   []job
 	Hidden bool // Hide has left out jobs
 	// A page begins after the key of a job, so that jobs that end meanwhile do not shift the pages.
-	First       bool
-	HasPrevious bool
+	First       bool   // this page begins with the first job
+	HasPrevious bool   // visible jobs still precede this page
 	Previous    string // "" if the previous page is the first
 	Next        string // "" if this page is the last
 }

@@ -43,10 +43,8 @@ func showValue(item replkv.Item, asHex bool, maxJSONBytes int) shownValue {
 		v.Hex = true
 		return v
 	}
-	if len(item.Value) <= maxJSONBytes {
-		if indented := indentJSON(item.Value); indented != "" {
-			return shownValue{Text: escapeInvisible(indented)}
-		}
+	if indented := indentJSON(item.Value, maxJSONBytes); indented != "" {
+		return shownValue{Text: escapeInvisible(indented)}
 	}
 	v.Text = escapeInvisible(strings.ToValidUTF8(string(head), "")) // the last character may have been cut off
 	return v
