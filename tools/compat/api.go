@@ -28,7 +28,7 @@ var (
 // promised reports whether programs may rely on the package in dir, which is relative to the root
 // of the repository.
 func promised(dir string) bool {
-	return !private.MatchString(dir) || slices.Contains(inManual, dir) || dir == bridgeDir
+	return !private.MatchString(dir) || slices.Contains(inManual, dir)
 }
 
 // publicPackages loads the packages that programs may import.

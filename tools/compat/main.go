@@ -20,8 +20,7 @@
 // The name of something that is gone also covers its parts, such as the flags of a subcommand. A
 // name in a protocol covers the Go names that are generated for it.
 //
-// Two kinds of removal need no entry: a field of the members' protocol whose number is now
-// reserved, and a name in internal/bridge that the last release had deprecated.
+// A removed field of the members' protocol needs no entry if its number is now reserved.
 package main
 
 import (
@@ -113,17 +112,16 @@ type change struct {
 func compare(old, now surface) []change {
 	generated := generatedFromMissing(old.facts, now.facts)
 	api := slices.DeleteFunc(apiBreaks(old.packages, now.packages, now.protocols.clientMethods), func(c change) bool {
-		return generated[c.name] || old.deprecated[c.name] && strings.HasSuffix(c.text, ": removed")
+		return generated[c.name]
 	})
 	return slices.Concat(api, missing(old.facts, now.facts), peerBreaks(old.protocols.peer, now.protocols.peer))
 }
 
 // surface is everything in one version that programs may rely on.
 type surface struct {
-	packages   packageSet
-	deprecated map[string]bool // the deprecated names in internal/bridge
-	facts      facts
-	protocols  protocols
+	packages  packageSet
+	facts     facts
+	protocols protocols
 }
 
 func describe(t tree) (s surface, err error) {
@@ -132,9 +130,6 @@ func describe(t tree) (s surface, err error) {
 		return s, err
 	}
 	if s.packages, err = publicPackages(t); err != nil {
-		return s, err
-	}
-	if s.deprecated, err = deprecatedInBridge(t.dir); err != nil {
 		return s, err
 	}
 	if err := metricFacts(t, s.facts); err != nil {

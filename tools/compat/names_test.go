@@ -63,12 +63,12 @@ func protoSurface(t *testing.T, name, source string) surface {
 }
 
 func TestPromised(t *testing.T) {
-	for _, dir := range []string{repo.Library, "kv", "api/replkv/v1", "contrib/scs/store", "storage", "store/boltlog", "store/raftlog/logtest", "transport/memnet", "internal/bridge"} {
+	for _, dir := range []string{repo.Library, "kv", "api/replkv/v1", "contrib/scs/store", "storage", "store/boltlog", "store/raftlog/logtest", "transport/memnet"} {
 		if !promised(dir) {
 			t.Errorf("%s is not compared", dir)
 		}
 	}
-	for _, dir := range []string{"store", "store/raftlog", "store/disk/faultfs", "transport", "transport/peerpb", "internal/bridge/hook", "etcd/internal/roster", "examples/node"} {
+	for _, dir := range []string{"store", "store/raftlog", "store/disk/faultfs", "transport", "transport/peerpb", "internal/bridge", "etcd/internal/roster", "examples/node"} {
 		if promised(dir) {
 			t.Errorf("%s is compared", dir)
 		}
@@ -169,24 +169,6 @@ func TestPeerProtocol(t *testing.T) {
 			wantNames(t, compare(old, protoSurface(t, peerDir+"/peer.proto", changed)), c.want...)
 		})
 	}
-}
-
-func TestDeprecatedInBridge(t *testing.T) {
-	const (
-		method   = "// Leases is old.\n//\n// Deprecated: Use LeasesOf.\nLeases(int)\n"
-		function = "// Deprecated: Use New.\nfunc Old() {}\n"
-		mention  = "// New is not Deprecated: it stays.\nfunc New() {}\n"
-		source   = "package bridge\ntype Frozen interface {\n" + method + "Close()\n}\ntype Leases struct{}\n" + function + mention
-	)
-	deprecated, err := deprecatedInBridge(treeWith(t, bridgeDir+"/bridge.go", source))
-	if err != nil {
-		t.Fatal(err)
-	}
-	old := surface{packages: typeCheck(t, source), deprecated: deprecated}
-	edited := func(source string) []change { return compare(old, surface{packages: typeCheck(t, source)}) }
-	wantNames(t, edited(without(t, source, method, function)))
-	wantNames(t, edited(without(t, source, "Close()\n", "type Leases struct{}\n", mention)), "bridge.Frozen.Close", "bridge.Leases", "bridge.New")
-	wantNames(t, edited(strings.Replace(source, "Leases(int)", "Leases()", 1)), "bridge.Frozen.Leases")
 }
 
 func TestNamesOfCommands(t *testing.T) {
