@@ -1,7 +1,5 @@
 package replkv
 
-//lint:file-ignore SA1019 replkv itself may use these names
-
 import (
 	"bytes"
 	"encoding/binary"

@@ -1,7 +1,5 @@
 package replkvtest
 
-//lint:file-ignore SA1019 replkv itself may use these names
-
 import (
 	"fmt"
 	"runtime"

@@ -78,8 +78,6 @@ func (s *Store) Apply(entries []Entry) ([]Result, error) { return s.ApplyUntil(e
 // ApplyUntil is like Apply, but refuses all operations once the state has reached the revision until, even
 // within an entry. The state then differs from that of the members, and is only good for reading and for
 // Found. 0 means no limit.
-//
-// Deprecated: only replkv itself needs it.
 func (s *Store) ApplyUntil(entries []Entry, until kv.Revision) ([]Result, error) {
 	results := make([]Result, len(entries))
 	err := s.change(func(a *applier, e *database) (err error) {

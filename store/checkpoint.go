@@ -253,8 +253,6 @@ func (c *Checkpoint) writeFile(w io.Writer, f fileInfo) error {
 func (c *Checkpoint) failed(err error) { c.s.failed(c.e, err) }
 
 // Verify verifies the checksums in the checkpoint's files. It returns kv.ErrCorrupt for damage.
-//
-// Deprecated: only replkv itself needs it.
 func (c *Checkpoint) Verify() (err error) {
 	defer row.Unpanic(&err)
 	fs := c.s.opts.FS

@@ -48,8 +48,6 @@ func (s *Store) failed(e *database, err error) {
 
 // Damage returns the first damage that has been found in the state, or nil. A Scrub that passes
 // clears it. It is always nil without Options.OnDamage.
-//
-// Deprecated: only replkv itself needs it.
 func (s *Store) Damage() error {
 	if e := s.eng.Load(); e != nil {
 		return loadError(e.damage.Load())
@@ -60,8 +58,6 @@ func (s *Store) Damage() error {
 // Refuse makes all reads, Apply and Checkpoint fail with why, which must wrap kv.ErrCorrupt, until
 // Install or Replace brings another state. State, Config and Member still describe the refused
 // state.
-//
-// Deprecated: only replkv itself needs it.
 func (s *Store) Refuse(why error) {
 	if e := s.eng.Load(); e != nil {
 		e.refusal.Store(&why)
@@ -70,14 +66,10 @@ func (s *Store) Refuse(why error) {
 
 // ErrHalted is part of a Refusal that concerns only Apply, because an entry needs damaged data.
 // Reads still see the state before that entry.
-//
-// Deprecated: only replkv itself needs it.
 var ErrHalted = errors.New("no more entries can be applied")
 
 // Refusal returns why the state is refused, or nil. See Refuse. With Options.OnDamage, the store
 // also refuses a state by itself if damage keeps it from applying entries.
-//
-// Deprecated: only replkv itself needs it.
 func (s *Store) Refusal() error {
 	if e := s.eng.Load(); e != nil {
 		return loadError(cmp.Or(e.refusal.Load(), e.halt.Load()))

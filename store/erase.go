@@ -12,8 +12,6 @@ import (
 // history is removed as usual in the meantime. It stops at a damaged state, and returns the Damage.
 //
 // Pass 0 as from. If Erase fails, a later call can resume with the number that it has returned.
-//
-// Deprecated: only replkv itself needs it.
 func (s *Store) Erase(ctx context.Context, from uint64) (next uint64, err error) {
 	ctx, cancel := s.janitor.bind(ctx)
 	defer cancel()

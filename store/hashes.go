@@ -56,8 +56,6 @@ func (s *State) links(dst []link) []link {
 
 // ChainAt returns the beginning of what State.Chain was at an index. It knows the last few thousand
 // entries that have been applied since the state was opened.
-//
-// Deprecated: only replkv itself needs it.
 func (s *Store) ChainAt(index uint64) ([16]byte, error) {
 	applied := s.State().Index // before the engine, which is then at least as new
 	e, err := s.engine()
@@ -74,8 +72,6 @@ func (s *Store) ChainAt(index uint64) ([16]byte, error) {
 }
 
 // Slice describes consecutive items.
-//
-// Deprecated: only replkv itself needs it.
 type Slice struct {
 	Sum          [32]byte
 	Items, Bytes int
@@ -91,8 +87,6 @@ const (
 // HashSlice hashes the first items from a key onwards, at revision rev. Members with the same items
 // return the same Slice. It reads the values from the files, and also notices if a cached value
 // differs.
-//
-// Deprecated: only replkv itself needs it.
 func (s *Store) HashSlice(rev kv.Revision, from string) (out Slice, err error) {
 	v, err := s.View(rev)
 	if err != nil {
@@ -215,8 +209,6 @@ func (s *Store) beginLeaseHash(e *database, index uint64) {
 
 // LeaseHashAt returns what HashLeases would have returned at an index. It knows only the last few
 // entries that asked for this hash, and only if they were applied since the state was opened.
-//
-// Deprecated: only replkv itself needs it.
 func (s *Store) LeaseHashAt(index uint64) ([32]byte, error) {
 	e, err := s.engine()
 	if err != nil {

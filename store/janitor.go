@@ -84,8 +84,6 @@ func startJanitor(s *Store) *janitor {
 
 // Busy reports whether the store is flushing, compacting or surveying, or has yet to remove
 // compacted history. Work that becomes due only as time passes does not count.
-//
-// Deprecated: only replkv itself needs it.
 func (s *Store) Busy() bool {
 	e, err := s.acquire()
 	if err != nil {

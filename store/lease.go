@@ -141,8 +141,6 @@ func (s *Store) LeaseKeys(id kv.LeaseID) (keys []string, there bool, err error) 
 }
 
 // NextLeaseKey returns the lowest key of a lease that is not below from, or "" if there is none.
-//
-// Deprecated: only replkv itself needs it.
 func (s *Store) NextLeaseKey(id kv.LeaseID, from string) (string, error) {
 	keys, err := leaseRows{s}.Keys(id, from, 1)
 	if len(keys) == 0 {

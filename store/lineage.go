@@ -136,8 +136,6 @@ func (s *Store) readTerms(read func(db pebble.Reader, st State) error) (err erro
 
 // Landmark describes how far the state has come, for Contains. It is nil if the state has no
 // lineage.
-//
-// Deprecated: only replkv itself needs it.
 func (s *Store) Landmark() (b []byte, err error) {
 	err = s.readTerms(func(db pebble.Reader, st State) error {
 		if !st.named() {
@@ -153,8 +151,6 @@ func (s *Store) Landmark() (b []byte, err error) {
 // Contains returns nil if this state has all writes of the state of the same lineage that the
 // landmark is from. It returns kv.ErrFutureRevision if it lacks some, and kv.ErrCompacted if the
 // landmark is too old to tell.
-//
-// Deprecated: only replkv itself needs it.
 func (s *Store) Contains(landmark []byte) error {
 	m, err := decodeTermMark(landmark)
 	if err != nil {

@@ -18,8 +18,6 @@ import (
 
 // Format0Rules reports whether the state was converted from format 0, and has not yet applied a
 // command of a later release. The leader must mark its commands for as long as this is true.
-//
-// Deprecated: only replkv itself needs it.
 func (s State) Format0Rules() bool { return s.oldRules }
 
 // oldLimits are the limits of format 0. Its other limits are checked by the functions in this file.

@@ -34,14 +34,10 @@ type Options struct {
 	OnFatal func(error)
 	// OnDamage, if set, is called instead of OnFatal when the state turns out to be damaged, and again if
 	// the store then has to refuse it. The store keeps running; see Store.Damage. OnDamage must not block.
-	//
-	// Deprecated: only replkv itself needs it.
 	OnDamage func()
 	// OnBackground is called when background work on the files has failed and will be retried, and with a nil
 	// error when that failure has ended. what is a constant text that describes the work. OnBackground must
 	// not block or call the store. The default logs each kind of failure once a minute.
-	//
-	// Deprecated: only replkv itself needs it.
 	OnBackground func(what string, err error)
 	// OnMembers is called after Apply has changed the members. It should arrange for this change to be
 	// made durable soon, and must not block.

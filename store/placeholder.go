@@ -21,8 +21,6 @@ const summaryMagic = "replkvO1"
 
 // Outline returns a summary of the state, with what a member needs to vote and to append entries:
 // its position, its configuration and its members. See OpenStandIn.
-//
-// Deprecated: only replkv itself needs it.
 func (s *Store) Outline() []byte {
 	st := s.State()
 	config, index := s.Config()
@@ -45,8 +43,6 @@ func (s *Store) Outline() []byte {
 // OpenStandIn is like Open, for a directory whose state cannot be used. The store is a placeholder
 // that knows only the summary from Outline, and refuses its state with why. The files in dir stay
 // until Install or Replace succeeds.
-//
-// Deprecated: only replkv itself needs it.
 func OpenStandIn(dir string, o Options, summary []byte, why error) (*Store, error) {
 	o = o.withDefaults()
 	s := newStore(disk.Resolve(o.FS, dir), o)

@@ -79,8 +79,6 @@ func (s *Store) scan(r kv.Range, p Page, fill bool) (items []kv.Item, rev kv.Rev
 
 // HashAt returns a hash of all items at revision rev, and the number of items. Members with
 // the same data return the same hash, regardless of how much history each has removed.
-//
-// Deprecated: only replkv itself needs it.
 func (s *Store) HashAt(rev kv.Revision) (sum [32]byte, items int, err error) {
 	h := sha256.New()
 	var b []byte
@@ -105,8 +103,6 @@ func (s *Store) HashAt(rev kv.Revision) (sum [32]byte, items int, err error) {
 
 // Plant overwrites the newest value of key without a log entry. Tests use it to check that
 // differences between replicas are detected.
-//
-// Deprecated: only replkv itself needs it.
 func (s *Store) Plant(key, value string) error {
 	e, err := s.acquire()
 	if err != nil {

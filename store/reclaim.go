@@ -34,8 +34,6 @@ func (s *Store) Swept() kv.Revision {
 // SetRoom tells the store by how many bytes its files can grow before writes must be refused.
 // Moving values into key order needs some space for a while, and waits if there is too little.
 // Without a call, there is no limit.
-//
-// Deprecated: only replkv itself needs it.
 func (s *Store) SetRoom(bytes int64) {
 	size, _ := s.Size() // it fails only if the store does no more work
 	s.mostBytes.Store(new(min(bytes, math.MaxInt64-size) + size))
@@ -80,8 +78,6 @@ func freeOn(fs disk.FS, dir string) int64 {
 }
 
 // Unflushed returns about how much the store has yet to write for the entries that it has applied.
-//
-// Deprecated: only replkv itself needs it.
 func (s *Store) Unflushed() int64 {
 	if e := s.eng.Load(); e != nil {
 		return e.Unflushed()

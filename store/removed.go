@@ -14,8 +14,6 @@ func removedKey(id string) []byte { return append([]byte{row.SpaceRemoved}, id..
 // Removed reports whether the member with this ID was removed and has not been added again. The
 // state remembers only removals in format 2 or later, and from format 3 on only those that bar the
 // member.
-//
-// Deprecated: only replkv itself needs it.
 func (s *Store) Removed(id string) (bool, error) {
 	index, err := s.RemovedAt(id)
 	m, _ := s.Member(id)
@@ -24,8 +22,6 @@ func (s *Store) Removed(id string) (bool, error) {
 
 // RemovedAt returns the index of the log entry that last barred a member, or 0. The directories
 // that had the ID before that entry must stay out.
-//
-// Deprecated: only replkv itself needs it.
 func (s *Store) RemovedAt(id string) (index uint64, err error) {
 	e, err := s.acquire()
 	if err != nil {

@@ -13,8 +13,6 @@ import (
 // Replace closes fresh, and moves its state here. Unlike Install, it accepts a state at the applied
 // index, so it can replace a damaged or refused one. Both stores must be on the same file system.
 // If Replace fails, the live state has not changed, unless the store has reported a fatal error.
-//
-// Deprecated: only replkv itself needs it.
 func (s *Store) Replace(fresh *Store) error {
 	e, err := fresh.engine()
 	if err = errors.Join(err, fresh.Close()); err != nil {

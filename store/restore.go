@@ -71,8 +71,6 @@ func Restore(dir string, o Options, r io.Reader) (*Store, StreamInfo, error) {
 
 // Open moves the received files to a new store in dir, and opens that. dir must be on the same file system. If Open
 // fails, the contents of dir are unusable, and the caller must call Discard.
-//
-// Deprecated: only replkv itself needs it.
 func (in *Incoming) Open(dir string, o Options) (*Store, error) {
 	o = o.withDefaults()
 	o.laterCacheBytes = in.s.opts.CacheBytes // see Store.Replace

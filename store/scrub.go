@@ -14,8 +14,6 @@ import (
 //
 // If the known Damage is a missing value, Scrub also reads all items, because no checksum shows
 // that damage.
-//
-// Deprecated: only replkv itself needs it.
 func (s *Store) Scrub(progress func(done, total int64) error) error {
 	for {
 		e, err := s.acquire()

@@ -21,8 +21,6 @@ const seedIndex = 1
 // OpenSeeded creates a store of the newest format in dir, which must be empty, and opens it. The
 // caller must call Found next. If OpenSeeded fails, the contents of dir are unusable. It is meant
 // for replkv's own packages.
-//
-// Deprecated: only replkv itself needs it.
 func OpenSeeded(ctx context.Context, dir string, o Options, seed bridge.Seed) (*Store, error) {
 	s := &Store{dir: dir, opts: o.withDefaults()}
 	if err := disk.MkdirAll(s.opts.FS, dir); err != nil {

@@ -35,8 +35,6 @@ const (
 const maxStarts = 64
 
 // UpdateIdentity changes the identity that this member sends. change must not block, and must leave From as it is.
-//
-// Deprecated: only replkv itself needs it.
 func (t *Transport) UpdateIdentity(change func(*Identity)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -13,8 +13,6 @@ import (
 )
 
 // Compare calls Config.Compare on a member.
-//
-// Deprecated: only replkv itself needs it.
 func (t *Transport) Compare(ctx context.Context, id, addr string, req *peerpb.CompareRequest) (resp *peerpb.CompareResponse, err error) {
 	err = t.call(ctx, id, addr, laneControl, t.longRequest(ctx), func(ctx context.Context, cc *grpc.ClientConn) error {
 		resp, err = peerpb.NewPeerClient(cc).Compare(ctx, req)
@@ -25,8 +23,6 @@ func (t *Transport) Compare(ctx context.Context, id, addr string, req *peerpb.Co
 
 // FetchState calls Config.SendState on a member, and passes what that writes to read. It fails if
 // it makes no progress for twice Timeouts.SnapshotStall.
-//
-// Deprecated: only replkv itself needs it.
 func (t *Transport) FetchState(ctx context.Context, id, addr string, index uint64, read func(io.Reader) error) (err error) {
 	p, err := t.peer(id, addr)
 	if err != nil {

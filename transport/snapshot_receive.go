@@ -75,8 +75,6 @@ func (s raftServer) InstallSnapshot(rpc pb.RaftTransport_InstallSnapshotServer) 
 }
 
 // InstallLocal makes raft install a snapshot that its snapshot store has already, although no leader has sent it.
-//
-// Deprecated: only replkv itself needs it.
 func (t *Transport) InstallLocal(ctx context.Context, meta *raft.SnapshotMeta) error {
 	ctx, cancel := t.bound(ctx)
 	defer cancel(context.Canceled)

@@ -19,8 +19,6 @@ const (
 
 // LinkSpeed estimates how many bytes per second reach a member, from how much longer a large
 // request takes than a small one. If the large one runs out of time, the result is an upper bound.
-//
-// Deprecated: only replkv itself needs it.
 func (t *Transport) LinkSpeed(ctx context.Context, id, addr string) (bytesPerSecond int64, err error) {
 	var small time.Duration
 	for range 2 { // the first one may have to connect

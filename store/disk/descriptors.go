@@ -75,8 +75,6 @@ func NoDescriptors(err error) bool { return oserr.NoDescriptors(err) }
 
 // NoResources reports whether err means that the process or the machine has run out of file
 // descriptors or memory. Such an error does not indicate a problem with the disk.
-//
-// Deprecated: only replkv itself needs it.
 func NoResources(err error) bool { return oserr.NoDescriptors(err) || oserr.NoMemory(err) }
 
 // reserve holds open file descriptors, which are released when no others are available.

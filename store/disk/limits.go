@@ -27,8 +27,6 @@ type limiter = capability.LimitedFS[Limit]
 
 // Limits returns the limits that leave the fewest bytes and the fewest inodes to files in dir. A
 // limit is zero if the file system does not report it. Inodes and quotas are known only on Linux.
-//
-// Deprecated: only replkv itself needs it.
 func Limits(fs FS, dir string) (bytes, inodes Limit) {
 	var all []Limit
 	if du, err := fs.GetDiskUsage(dir); err == nil {
@@ -50,8 +48,6 @@ func Limits(fs FS, dir string) (bytes, inodes Limit) {
 }
 
 // Full reports whether an operation has failed because one of the limits was reached.
-//
-// Deprecated: only replkv itself needs it.
 func Full(err error) bool { return oserr.DiskFull(err) }
 
 func capped(n uint64) int64 { return int64(min(n, 1<<62)) }

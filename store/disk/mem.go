@@ -17,14 +17,10 @@ func NewMem() *Mem { return vfs.NewCrashableMem() }
 // Crash returns a copy of fs as it would be after a power failure. It contains everything that has
 // been synced, and a pseudo-random selection of the rest that depends on seed. Later writes to fs
 // do not affect the copy. Crash waits for a moment in which no write is in progress.
-//
-// Deprecated: only replkv itself needs it.
 func Crash(fs *Mem, seed uint64) *Mem {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	return memclone.Crash(fs, vfs.CrashCloneCfg{UnsyncedDataPercent: rng.IntN(101), RNG: rng})
 }
 
 // CrashHard is like Crash, but the copy contains only what has been synced.
-//
-// Deprecated: only replkv itself needs it.
 func CrashHard(fs *Mem) *Mem { return memclone.Crash(fs, vfs.CrashCloneCfg{}) }

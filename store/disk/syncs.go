@@ -9,8 +9,6 @@ import (
 // CountSyncs returns a file system that adds to n whenever a directory or a new file has been
 // synced. That tells a slow disk from one that hangs. Writes would not, because they also succeed
 // in a flush that fails again and again.
-//
-// Deprecated: only replkv itself needs it.
 func CountSyncs(fs FS, n *atomic.Int64) FS { return countingFS{fs, n} }
 
 type countingFS struct {

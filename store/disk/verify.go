@@ -60,8 +60,6 @@ func Verify(fs vfs.FS, name string) error {
 }
 
 // VerifyOnDisk is like Verify. On Linux, it reads the file from the disk even if it is cached.
-//
-// Deprecated: only replkv itself needs it.
 func VerifyOnDisk(fs vfs.FS, name string) error {
 	f, err := OpenUncached(fs, name)
 	if err != nil {
@@ -72,8 +70,6 @@ func VerifyOnDisk(fs vfs.FS, name string) error {
 }
 
 // OpenUncached opens a file for reading. On Linux, it first drops what is cached of it and already on the disk.
-//
-// Deprecated: only replkv itself needs it.
 func OpenUncached(fs vfs.FS, name string) (vfs.File, error) {
 	f, err := fs.Open(name)
 	if err == nil && f.Fd() != vfs.InvalidFd { // a real file

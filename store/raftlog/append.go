@@ -99,8 +99,6 @@ func (l *Log) recycle(b []byte) {
 }
 
 // EndFile makes the next entry begin a new file, and returns the index of the newest entry.
-//
-// Deprecated: only replkv itself needs it.
 func (l *Log) EndFile() (uint64, error) {
 	var last atomic.Uint64 // the worker may outlast the call
 	err := l.write("EndFile", func() error {

@@ -1,7 +1,5 @@
 package raftlog_test
 
-//lint:file-ignore SA1019 replkv itself may use these names
-
 import (
 	"errors"
 	"fmt"

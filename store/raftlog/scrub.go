@@ -13,8 +13,6 @@ import (
 // Scrub verifies the log's files on the disk while the log is in use. It returns kv.ErrCorrupt if
 // one is damaged, which Damage then remembers. It calls read with the size of each file that it has
 // read, and ends if read returns an error.
-//
-// Deprecated: only replkv itself needs it.
 func (l *Log) Scrub(read func(bytes int64) error) error {
 	l.mu.Lock()
 	segments := slices.Clone(l.mu.segments)
@@ -92,8 +90,6 @@ func (l *Log) damaged(s *segment, err error) {
 
 // Damage returns the damage that is known in one of the log's files, or nil. The next entry after
 // damage begins a new file.
-//
-// Deprecated: only replkv itself needs it.
 func (l *Log) Damage() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -108,14 +104,10 @@ func (l *Log) Damage() error {
 // Tolerate changes what GetLog does with a damaged entry up to the index that applied returns:
 // instead of failing the log, it records the Damage and returns raft.ErrLogNotFound, as if the
 // entry had been deleted. Call it before the log is in use.
-//
-// Deprecated: only replkv itself needs it.
 func (l *Log) Tolerate(applied func() uint64) { l.applied = applied }
 
 // DropDamaged deletes the beginning of the log, including all damaged files. It does nothing unless
 // the entry at index keep, and all later ones, would remain.
-//
-// Deprecated: only replkv itself needs it.
 func (l *Log) DropDamaged(keep uint64) error {
 	return l.write("DropDamaged", func() error {
 		l.mu.Lock()

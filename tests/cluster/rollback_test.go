@@ -1,7 +1,5 @@
 package cluster_test
 
-//lint:file-ignore SA1019 replkv itself may use these names
-
 import (
 	"strings"
 	"testing"

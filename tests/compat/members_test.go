@@ -1,7 +1,5 @@
 package compat
 
-//lint:file-ignore SA1019 replkv itself may use these names
-
 import (
 	"testing"
 
