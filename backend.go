@@ -6,7 +6,6 @@ import (
 	"time"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/read"
 	"github.com/replkv/replkv/internal/member/session"
@@ -54,7 +53,7 @@ func (b serviceBackend) LeaseKeys(ctx context.Context, id LeaseID, from string, 
 			return nil, err
 		}
 	}
-	return read.FromState(ctx, b.reads, name, func() ([]string, error) { return hidden.Of(b.state).Rows.Keys(id, from, limit) }, nil)
+	return read.FromState(ctx, b.reads, name, func() ([]string, error) { return b.state.LeaseRows().Keys(id, from, limit) }, nil)
 }
 
 // OpenSession implements service.Backend.

@@ -9,7 +9,6 @@ import (
 	"math"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/leasemove"
 	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/internal/codec/command"
@@ -179,7 +178,7 @@ func (b serviceBackend) LeasePages(ctx context.Context) iter.Seq2[[]leasemove.In
 // closed in the background, because a read may be waiting for the disk, when release is called or
 // the DB stops.
 func (db *DB) freezeLeases(ctx context.Context, name string) (_ leasetable.Frozen, release func(), _ error) {
-	leases, err := read.FromDisk(ctx, db.reads, name, hidden.Of(db.state).Rows.Freeze, leasetable.Frozen.Close)
+	leases, err := read.FromDisk(ctx, db.reads, name, db.state.LeaseRows().Freeze, leasetable.Frozen.Close)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/remote"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/call"
@@ -107,5 +106,5 @@ func (db *DB) clearing() time.Duration {
 	if report.Err != nil {
 		return 0
 	}
-	return time.Duration((*hidden.Of(&report.Condition)).GetClearingMs()) * time.Millisecond
+	return time.Duration(report.Condition.ClearingMs) * time.Millisecond
 }

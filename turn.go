@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/capability"
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/transport/peerpb"
 )
@@ -18,8 +16,7 @@ func (db *DB) awaitTurn(ctx context.Context, req verbs.TurnRequest) Revision {
 	ctx, cancel := db.whileLinesLast(ctx)
 	defer cancel()
 	if id, addr, self := db.node.Leader(); id != "" && !self {
-		peers := (*hidden.Of(db.trans)).(capability.TurnForwarder[*peerpb.TurnRequest])
-		rev, err := peers.ForwardTurn(ctx, id, addr, &peerpb.TurnRequest{
+		rev, err := db.trans.ForwardTurn(ctx, id, addr, &peerpb.TurnRequest{
 			Key:   []byte(req.Key),
 			RunNs: int64(req.Run),
 			Lost:  int64(req.Lost),

@@ -6,20 +6,15 @@ import (
 	"iter"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/leasemove"
 	"github.com/replkv/replkv/kv"
 )
 
-// leaseListing gives the command a list of leases that need not fit into memory.
-type leaseListing = hidden.Field[leasemove.Lister]
-
-type leaseLister struct{ c *Client }
-
-// LeasePages implements leasemove.Lister. If the stream breaks, it goes on at any endpoint.
-func (l leaseLister) LeasePages(ctx context.Context) iter.Seq2[[]leasemove.Info, error] {
+// LeasePages is like Leases, but yields the leases in pages, so that they need not fit into memory.
+// They are sorted by ID. If the stream breaks, it goes on at any endpoint. It stops after an error.
+func (c *Client) LeasePages(ctx context.Context) iter.Seq2[[]leasemove.Info, error] {
 	return func(yield func([]leasemove.Info, error) bool) {
-		s := newStream[replkvv1.LeasesResponse](ctx, l.c, "Leases")
+		s := newStream[replkvv1.LeasesResponse](ctx, c, "Leases")
 		defer s.close()
 		var last int64
 		for {

@@ -9,7 +9,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/leasemove"
 	"github.com/replkv/replkv/internal/testkit/kvtest"
 	"github.com/replkv/replkv/kv"
@@ -46,7 +45,7 @@ func TestLeasePagesAfterAnError(t *testing.T) {
 			w.serve(t, "a", &breakingList{Fake: kvtest.NewFake(), err: c.cause})
 			var ids []kv.LeaseID
 			var last error
-			for page, err := range (*hidden.Of(w.client(t, Config{}, "a"))).LeasePages(t.Context()) {
+			for page, err := range w.client(t, Config{}, "a").LeasePages(t.Context()) {
 				last = err
 				for _, l := range page {
 					ids = append(ids, l.ID)

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/capability"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -106,7 +105,7 @@ func start(ctx context.Context, s *Session, renewed time.Time) *Session {
 		s.stopIfUnusedLocked()
 	})
 	s.background.Go(func() { s.keepAlive(renewed) })
-	if closer, ok := s.store.(capability.Stoppable); ok {
+	if closer, ok := s.store.(interface{ Done() <-chan struct{} }); ok {
 		s.background.Go(func() {
 			select {
 			case <-closer.Done(): // from now on, nothing can be renewed or released

@@ -90,7 +90,7 @@ type importer struct {
 	tx      *bolt.Tx
 	log     *slog.Logger
 	changes *bolt.Bucket
-	seed    bridge.Seed
+	seed    store.Seed
 	leases  map[int64]*leaseUse
 	live    bridge.Sorter // its keys are the bolt keys of the changes to import
 	users   []byte        // the value of usersKey, if there are users or roles
@@ -217,7 +217,7 @@ func (im *importer) keep(c surveyed) error {
 	return im.live.Add(bytes.Clone(c.change), nil)
 }
 
-// items implements bridge.Seed.Items.
+// items implements store.Seed.Items.
 func (im *importer) items(fn func(replkv.Item) error) error {
 	err := im.live.Each(func(change, _ []byte) error {
 		var kv mvccpb.KeyValue

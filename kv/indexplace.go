@@ -4,8 +4,6 @@ import (
 	"errors"
 	"math/rand/v2"
 	"slices"
-
-	"github.com/replkv/replkv/internal/base/capability"
 )
 
 // This file keeps an insert into a table without a list from committing after a reset of the table,
@@ -68,7 +66,7 @@ func (t IndexedTable[T]) storePlaceholder(tx *Tx) error {
 	}
 	witness := records[len(records)/2]
 	place := tx.prefix + t.placeholderKey()
-	if update, ok := tx.from.(capability.SetupAdder[Compare, Op]); ok {
+	if update, ok := tx.from.(setupAdder); ok {
 		update.AddSetup(createdAt(Key(tx.prefix+witness.Key), witness.CreateRevision), SetOp(place, nil))
 		tx.setupSteps += 2
 		tx.bytes -= len(place)

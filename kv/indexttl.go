@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/capability"
 	"github.com/replkv/replkv/internal/base/retry"
 )
 
@@ -34,7 +33,7 @@ const (
 
 // borrowLease gives w a lease for its TTL within the caller's Update, whose commit deletes the holder.
 func (t IndexedTable[T]) borrowLease(tx *Tx, w *recordWrite[T]) error {
-	update, ok := tx.from.(capability.HolderLender[KV, Item])
+	update, ok := tx.from.(holderLender)
 	if !ok {
 		return invalid("this store's Update cannot create the lease for the TTL of an indexed record; use Grant and WithLease")
 	}

@@ -5,8 +5,6 @@ import (
 	"iter"
 	"slices"
 	"strings"
-
-	"github.com/replkv/replkv/internal/base/capability"
 )
 
 // Sub returns a view of s that is limited to the keys beginning with prefix, such as "users/". It
@@ -30,11 +28,9 @@ type subStore struct {
 	Lessor
 }
 
-var _ capability.Stoppable = subStore{}
-
 // Done lets a session notice that the store has been closed.
 func (s subStore) Done() <-chan struct{} {
-	if closer, ok := s.Lessor.(capability.Stoppable); ok {
+	if closer, ok := s.Lessor.(interface{ Done() <-chan struct{} }); ok {
 		return closer.Done()
 	}
 	return nil

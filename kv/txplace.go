@@ -3,8 +3,6 @@ package kv
 import (
 	"fmt"
 	"strings"
-
-	"github.com/replkv/replkv/internal/base/capability"
 )
 
 // This file keeps a transaction that one store has begun from taking the keys of another store for
@@ -55,7 +53,7 @@ func (t *ReadTx) within(s *sub) *ReadTx {
 // locate returns the prefix that a result of unwrap has in the transaction's snapshot. The place of a
 // wrapper is known if a Sub of it has begun the transaction, because the wrapper has then shown it.
 func (t *ReadTx) locate(root KV) (prefix string, serves, known bool) {
-	if from, ok := t.from.(capability.StoreMatcher[KV]); ok {
+	if from, ok := t.from.(storeMatcher); ok {
 		if serves, known := from.Serves(root); known {
 			return "", serves, true
 		}
@@ -75,7 +73,7 @@ func (t *ReadTx) locate(root KV) (prefix string, serves, known bool) {
 // that store is elsewhere, the transaction has most likely not been begun through the wrapper.
 func (t *ReadTx) alreadyAt(wrapper KV, prefix string) bool {
 	inner := embeddedStore(wrapper)
-	if _, ok := t.from.(capability.StoreMatcher[KV]); !ok || inner == nil {
+	if _, ok := t.from.(storeMatcher); !ok || inner == nil {
 		return prefix == "" || t.prefix == t.store+prefix
 	}
 	root, below := unwrap(inner)

@@ -1,16 +1,6 @@
 package kv
 
-import (
-	"crypto/rand"
-
-	"github.com/replkv/replkv/internal/base/hidden"
-)
-
-// This file lets package queue add nested transactions to the commit of an Update. They decide at
-// the commit, so the Update need not read, and does not conflict with others.
-
-// stepAdder holds addStep, which is not API because a transaction's reads do not see its steps.
-type stepAdder = hidden.Field[func(*Tx, func(name string, n int) Txn) error]
+import "crypto/rand"
 
 // txSteps are the nested transactions that run after a transaction's writes.
 type txSteps struct {
@@ -19,9 +9,12 @@ type txSteps struct {
 	name string // random; set with the first step
 }
 
-// addStep adds the transaction that build returns. name is the same for all steps of a Tx, and n
-// counts them.
-func addStep(t *Tx, build func(name string, n int) Txn) error {
+// AddStep adds a nested transaction, which runs in the commit after the writes of t. Its conditions
+// are evaluated only then, so they cause no conflict. The reads of t do not see what it writes.
+// Package queue uses it to put a job into the line of its group.
+//
+// AddStep calls build once. name is random, and the same for all steps of a Tx. n counts them from 0.
+func (t *Tx) AddStep(build func(name string, n int) Txn) error {
 	if err := t.checkRange(All()); err != nil {
 		return err
 	}

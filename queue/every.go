@@ -6,7 +6,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/capability"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -73,7 +72,7 @@ func (q Queue[T]) Repeat(ctx context.Context, name string, s Schedule, value T, 
 		return err
 	}
 	var closed <-chan struct{}
-	if s, ok := q.Store.(capability.Stoppable); ok {
+	if s, ok := q.Store.(interface{ Done() <-chan struct{} }); ok {
 		closed = s.Done()
 	}
 	for ctx.Err() == nil {

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -81,8 +80,7 @@ func giveTurn(id string) (turn, ready kv.Op) {
 
 // join gives a job the turn if that is free when own commits, and otherwise a place in the line.
 func join(own *kv.Tx, id string) error {
-	addStep := *hidden.Of(own)
-	return addStep(own, func(name string, n int) kv.Txn {
+	return own.AddStep(func(name string, n int) kv.Txn {
 		place := fmt.Sprintf("%s/%s/%05x", sortable(own.Revision()), name, n)
 		turn, ready := giveTurn(id)
 		return kv.Txn{

@@ -3,7 +3,6 @@ package store
 import (
 	"math"
 
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/index"
 )
@@ -12,12 +11,9 @@ import (
 // If ok is false, the ordinary read has the answer or the error. They take no reference to the
 // engine, because the last one would close it.
 
-// cachedStore reads a store's live engine.
-type cachedStore struct{ s *Store }
-
-// Get is like Store.Get. It copies no value above maxValue bytes.
-func (c cachedStore) Get(key string, rev kv.Revision, maxValue int) (item kv.Item, ok bool, err error) {
-	e, err := c.s.engine()
+// GetCached is like Get. It copies no value above maxValue bytes.
+func (s *Store) GetCached(key string, rev kv.Revision, maxValue int) (item kv.Item, ok bool, err error) {
+	e, err := s.engine()
 	switch {
 	case err != nil && rev == 0:
 		return item, true, err
@@ -29,9 +25,9 @@ func (c cachedStore) Get(key string, rev kv.Revision, maxValue int) (item kv.Ite
 	return e.index.GetCachedAt(key, rev, maxValue)
 }
 
-// Scan is like Store.Scan. It copies no value above maxValue bytes.
-func (c cachedStore) Scan(r kv.Range, p Page, maxValue int) (_ index.Found, ok bool) {
-	e, err := c.s.engine()
+// ScanCached is like Scan. It copies no value above maxValue bytes.
+func (s *Store) ScanCached(r kv.Range, p Page, maxValue int) (_ index.Found, ok bool) {
+	e, err := s.engine()
 	if err != nil {
 		return index.Found{}, false
 	}
@@ -46,17 +42,8 @@ func (e *database) scanCached(r kv.Range, p Page, maxValue int) (_ index.Found, 
 	return e.index.ScanCached(r, index.Page(p), maxValue)
 }
 
-// cachedReads gives replkv itself access to the methods of cachedView.
-type cachedReads = hidden.Field[interface {
-	Get(key string) (item kv.Item, ok bool, err error)
-	Scan(r kv.Range, p Page) (_ index.Found, ok bool)
-}]
-
-// cachedView reads a view's engine.
-type cachedView View
-
-// Get is like View.Get.
-func (v *cachedView) Get(key string) (item kv.Item, ok bool, err error) {
+// GetCached is like Get.
+func (v *View) GetCached(key string) (item kv.Item, ok bool, err error) {
 	if !v.mu.TryLock() { // another read may be waiting for the disk
 		return item, false, nil
 	}
@@ -67,8 +54,8 @@ func (v *cachedView) Get(key string) (item kv.Item, ok bool, err error) {
 	return v.e.index.GetHeld(&v.hold, key, uint64(v.rev))
 }
 
-// Scan is like View.Scan.
-func (v *cachedView) Scan(r kv.Range, p Page) (_ index.Found, ok bool) {
+// ScanCached is like Scan.
+func (v *View) ScanCached(r kv.Range, p Page) (_ index.Found, ok bool) {
 	if !v.mu.TryLock() {
 		return index.Found{}, false
 	}

@@ -18,7 +18,7 @@ func TestPageIsCachedAfterLaterWrites(t *testing.T) {
 			src := l.s.eng.Load().index.Source()
 			began := l.s.State().Revision
 			fill := src.Filler()
-			items, _, err := l.s.inspect(kv.All(), Page{})
+			items, _, err := l.s.Inspect(kv.All(), Page{})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -43,8 +43,8 @@ func TestPageIsCachedAfterLaterWrites(t *testing.T) {
 				t.Errorf("cached after %d rotations: %v", rotations, got)
 			}
 			for rev := began; rev <= l.s.State().Revision; rev++ {
-				want, _, err := l.s.inspect(kv.All(), Page{Revision: rev})
-				got, ok := cachedStore{l.s}.Scan(kv.All(), Page{Revision: rev}, math.MaxInt)
+				want, _, err := l.s.Inspect(kv.All(), Page{Revision: rev})
+				got, ok := l.s.ScanCached(kv.All(), Page{Revision: rev}, math.MaxInt)
 				if err != nil || (ok && !equalItems(got.Items, want)) {
 					t.Errorf("revision %d: the memory has %v; the disk has %v, %v", rev, got.Items, want, err)
 				}

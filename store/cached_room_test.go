@@ -103,7 +103,7 @@ func TestHugePageIsCachedWhole(t *testing.T) {
 			s := coldStore(t, Options{}, 5000, func(key int) int { return key / 4000 * 2000 }).s
 			mustScan(t, s, kv.All(), p)
 			want, _ := mustScan(t, s, kv.All(), p)
-			if got, _ := (cachedStore{s}).Scan(kv.All(), p, math.MaxInt); !equalItems(got.Items, want) {
+			if got, _ := s.ScanCached(kv.All(), p, math.MaxInt); !equalItems(got.Items, want) {
 				t.Errorf("%+v: the memory has %d of %d items", p, len(got.Items), len(want))
 			}
 		})

@@ -36,14 +36,14 @@ func (c *scanChecker) check() {
 	p.Revision = max(1, c.s.State().Revision-age)
 	v, err := c.s.View(p.Revision)
 	if err != nil {
-		if _, ok := (cachedStore{c.s}).Scan(r, p, math.MaxInt); ok || !errors.Is(err, kv.ErrCompacted) {
+		if _, ok := c.s.ScanCached(r, p, math.MaxInt); ok || !errors.Is(err, kv.ErrCompacted) {
 			c.t.Errorf("a view of revision %d: %v; answered from memory: %v", p.Revision, err, ok)
 		}
 		return
 	}
 	defer v.Close()
 	for range 1 + c.rng.IntN(3) {
-		got, ok := cachedStore{c.s}.Scan(r, p, math.MaxInt)
+		got, ok := c.s.ScanCached(r, p, math.MaxInt)
 		want, more, err := v.scan(r, p, !ok)
 		if err != nil {
 			c.t.Error(err)
@@ -58,7 +58,7 @@ func (c *scanChecker) check() {
 			c.hits[fmt.Sprintf("reverse %v, old %v", p.Reverse, age > 0)]++
 		}
 	}
-	got, ok, gotErr := cachedStore{c.s}.Get(a, p.Revision, math.MaxInt)
+	got, ok, gotErr := c.s.GetCached(a, p.Revision, math.MaxInt)
 	if want, err := v.Get(a); ok && (gotErr != err || !sameItem(got, want)) {
 		c.t.Errorf("%s at revision %d: the memory has %v, %v; the disk has %v, %v", a, p.Revision, got, gotErr, want, err)
 	}
@@ -137,7 +137,7 @@ func TestCachedScansMatchTheDisk(t *testing.T) {
 }
 
 func isCached(s *Store, r kv.Range, p Page) bool {
-	_, ok := cachedStore{s}.Scan(r, p, math.MaxInt)
+	_, ok := s.ScanCached(r, p, math.MaxInt)
 	return ok
 }
 
@@ -180,12 +180,12 @@ func TestRangeStaysCachedThroughWrites(t *testing.T) {
 		forget(t, l.s)
 		before := l.s.State().Revision
 		l.one(setOp("00007a", "new"))
-		if found, _ := (cachedStore{l.s}).Scan(kv.All(), Page{Revision: before}, math.MaxInt); len(found.Items) != 50 {
+		if found, _ := l.s.ScanCached(kv.All(), Page{Revision: before}, math.MaxInt); len(found.Items) != 50 {
 			t.Errorf("the revision before a new key has %d items in memory", len(found.Items))
 		}
 		l.one(setOp("00008", "longer than the value before"))
 		l.one(deleteOp("00009"))
-		found, _ := cachedStore{l.s}.Scan(kv.All(), Page{}, math.MaxInt)
+		found, _ := l.s.ScanCached(kv.All(), Page{}, math.MaxInt)
 		want, _ := mustScan(t, l.s, kv.All(), Page{})
 		for _, item := range found.Items {
 			_ = append(item.Value, "more"...) // must not reach the next value

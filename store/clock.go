@@ -1,21 +1,8 @@
 package store
 
-import (
-	"github.com/replkv/replkv/internal/base/hidden"
-	"github.com/replkv/replkv/internal/codec/clock"
-	"github.com/replkv/replkv/internal/codec/command"
-)
+import "github.com/replkv/replkv/internal/codec/command"
 
 // This file applies the times in an envelope. Package clock explains them.
-
-// State and Lease embed these fields.
-type (
-	stateClock = hidden.Field[clock.State]
-	leaseSince = hidden.Field[clock.Since]
-)
-
-func (s *State) clock() *clock.State { return hidden.Of(&s.stateClock) }
-func (l *Lease) since() *clock.Since { return hidden.Of(&l.leaseSince) }
 
 // advanceClock must be called before the entry's term becomes the CommandTerm.
 func (a *applier) advanceClock(env *command.Envelope, term uint64) {
@@ -23,7 +10,7 @@ func (a *applier) advanceClock(env *command.Envelope, term uint64) {
 	if a.st.Format() < command.Format4 {
 		return
 	}
-	c := a.st.clock()
+	c := &a.st.Clock
 	if c.FirstRevision == 0 {
 		c.FirstProposed, c.FirstRevision = env.TimeMillis, uint64(a.st.Revision)
 	}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"sync/atomic"
 
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/store/internal/engine"
 	"github.com/replkv/replkv/store/internal/index"
@@ -33,7 +32,7 @@ type database struct {
 func openDatabase(dir string, o Options, readOnly bool, report func(*database, error)) (*database, error) {
 	e := &database{origin: newOrigin()}
 	var free func() int64
-	if parent, own := o.FS.PathDir(dir), *hidden.Of(&o); own != nil {
+	if parent, own := o.FS.PathDir(dir), o.Limits; own != nil {
 		free = func() int64 { return freeOn(o.FS, parent) - own.Promised.Load() }
 		if step := margin.Step(diskOf(o.FS, parent).Total); step < margin.LargestStep {
 			e.step, o.MemTableBytes = step, min(o.MemTableBytes, 2*step)

@@ -5,13 +5,12 @@ import (
 	"context"
 	"slices"
 
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
 // visitDiskLeases is for methods that return no error. readLeases reports damage to the store.
 func (s *Store) visitDiskLeases(visit func(Lease)) {
-	if hidden.Of(s).OnDisk.Load() == 0 {
+	if s.LeaseTable.OnDisk.Load() == 0 {
 		return
 	}
 	_ = s.readLeases(func(r *leaseReader) error {
@@ -38,7 +37,7 @@ func (s *Store) Leases() (out []Lease) {
 	s.visitDiskLeases(func(l Lease) { out = append(out, l) })
 	for i := range out {
 		l := &out[i]
-		l.Remaining, *l.since() = st.clock().Left(l.Remaining, *l.since()), 0
+		l.Remaining, l.Since = st.Clock.Left(l.Remaining, l.Since), 0
 	}
 	slices.SortFunc(out, func(a, b Lease) int { return cmp.Compare(a.ID, b.ID) })
 	return slices.CompactFunc(out, func(a, b Lease) bool { return a.ID == b.ID }) // one may have moved to the disk meanwhile

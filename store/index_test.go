@@ -216,7 +216,7 @@ func testMissingKeyIsCached(t *testing.T) {
 	s := openMem(t, vfs.NewMem())
 	key := []byte("k")
 	cached := func() bool {
-		_, ok, err := cachedStore{s}.Get("k", 0, math.MaxInt)
+		_, ok, err := s.GetCached("k", 0, math.MaxInt)
 		return ok && errors.Is(err, kv.ErrNotFound)
 	}
 	missing := func() {

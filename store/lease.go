@@ -7,7 +7,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/internal/codec/clock"
 	"github.com/replkv/replkv/internal/codec/command"
@@ -35,7 +34,8 @@ type Lease struct {
 	// left.
 	Own bool
 
-	leaseSince
+	// Since is the running time at which Remaining was left, or 0.
+	Since clock.Since
 }
 
 const leaseVersion = 3
@@ -47,7 +47,7 @@ const (
 )
 
 func (l *Lease) append(dst []byte) []byte {
-	flags, since := uint64(0), uint64(*l.since())
+	flags, since := uint64(0), uint64(l.Since)
 	if l.Own {
 		flags |= leaseOwn
 	}
@@ -72,9 +72,9 @@ func decodeLease(b []byte) (Lease, error) {
 	l := Lease{Own: v[0]&leaseOwn != 0, Generation: v[1], TTL: millis(v[2]), Remaining: millis(v[3]), Keys: v[4], KeyBytes: v[5]}
 	r, runs := row.Reader{Rest: rest}, v[0]&leaseRuns != 0
 	if runs {
-		*l.since() = clock.Since(r.Uvarint())
+		l.Since = clock.Since(r.Uvarint())
 	}
-	if len(r.Rest) > 0 || r.Short || runs && *l.since() == 0 || v[0] > leaseOwn|leaseRuns || v[2] > command.MaxLongLeaseTTL || v[3] > v[2] {
+	if len(r.Rest) > 0 || r.Short || runs && l.Since == 0 || v[0] > leaseOwn|leaseRuns || v[2] > command.MaxLongLeaseTTL || v[3] > v[2] {
 		return Lease{}, fmt.Errorf("%w: invalid lease row: flags %#x, TTL %d ms, %d ms remaining, %d trailing bytes", kv.ErrCorrupt, v[0], v[2], v[3], len(r.Rest))
 	}
 	return l, nil
@@ -92,17 +92,17 @@ func loadLeases(db *pebble.DB) (*leasetable.Table, error) {
 }
 
 func (l *Lease) forTable() leasetable.Lease {
-	return leasetable.Lease{ID: l.ID, Generation: l.Generation, TTL: l.TTL, Remaining: l.Remaining, Since: *l.since(), Keys: l.Keys, KeyBytes: l.KeyBytes, Own: l.Own}
+	return leasetable.Lease{ID: l.ID, Generation: l.Generation, TTL: l.TTL, Remaining: l.Remaining, Since: l.Since, Keys: l.Keys, KeyBytes: l.KeyBytes, Own: l.Own}
 }
 
 func leaseFromTable(x leasetable.Lease) Lease {
 	l := Lease{ID: x.ID, Generation: x.Generation, TTL: x.TTL, Remaining: x.Remaining, Keys: x.Keys, KeyBytes: x.KeyBytes, Own: x.Own}
-	*l.since() = x.Since
+	l.Since = x.Since
 	return l
 }
 
 // leases returns the leases in memory as of the last committed batch. The leader's timers also read them. Only apply changes them.
-func (s *Store) leases() *leasetable.Table { return &hidden.Of(s).Table }
+func (s *Store) leases() *leasetable.Table { return &s.LeaseTable }
 
 // adoptLeases replaces all leases.
 func (s *Store) adoptLeases(loaded *leasetable.Table, onDisk int64) {
@@ -120,7 +120,7 @@ func (s *Store) countLeases(t *leasetable.Table, onDisk int64) {
 	t.InMemory.Store(int64(t.Len()))
 	t.FromGrant.Store(int64(t.GrantedLeases()))
 	t.OnDisk.Store(onDisk)
-	if own := *hidden.Of(&s.opts); own != nil {
+	if own := s.opts.Limits; own != nil {
 		own.Promised.Store(margin.Promised(t.Granted()))
 	}
 }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/internal/testkit/sweep"
@@ -80,7 +79,7 @@ func (l *timedLog) leaseOf(key string) leasetable.Lease {
 	if err != nil && !errors.Is(err, kv.ErrNotFound) {
 		l.t.Fatal(err)
 	}
-	found, err := hidden.Of(l.s).Rows.Find([]kv.LeaseID{item.Lease})
+	found, err := l.s.LeaseRows().Find([]kv.LeaseID{item.Lease})
 	if err != nil {
 		l.t.Fatal(err)
 	}
@@ -210,15 +209,15 @@ func checkLeaseRows(t *testing.T, s *Store) {
 			attached[item.Lease] = append(attached[item.Lease], item.Key)
 		}
 	}
-	inner := hidden.Of(s)
+	inner := &s.LeaseTable
 	listed := map[leasetable.Listing]bool{}
 	for class := range leasetable.Classes {
-		must(inner.Rows.Deadlines(leasetable.Deadline{Class: class}, func(l leasetable.Listing) bool {
+		must(s.LeaseRows().Deadlines(leasetable.Deadline{Class: class}, func(l leasetable.Listing) bool {
 			listed[l] = true
 			return true
 		}))
 	}
-	frozen, err := inner.Rows.Freeze()
+	frozen, err := s.LeaseRows().Freeze()
 	must(err)
 	defer frozen.Close()
 	leases, err := frozen.Page(0, 1000)

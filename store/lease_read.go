@@ -84,6 +84,9 @@ func (s *Store) readLeases(read func(*leaseReader) error) error {
 	return f.read(read)
 }
 
+// LeaseRows returns a reader of the leases in the state's files.
+func (s *Store) LeaseRows() leasetable.Rows { return leaseRows{s} }
+
 // leaseRows implements leasetable.Rows.
 type leaseRows struct{ s *Store }
 

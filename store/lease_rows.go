@@ -45,7 +45,7 @@ func (l *leaseRow) appendValue(dst []byte) []byte {
 	}
 	dst = append(dst, diskLeaseVersion)
 	used := l.TTL - l.Remaining
-	for _, v := range [...]uint64{l.Generation, uint64(l.TTL.Milliseconds()), uint64(used.Milliseconds()), uint64(*l.since()), l.Keys, l.KeyBytes} {
+	for _, v := range [...]uint64{l.Generation, uint64(l.TTL.Milliseconds()), uint64(used.Milliseconds()), uint64(l.Since), l.Keys, l.KeyBytes} {
 		dst = binary.AppendUvarint(dst, v)
 	}
 	return append(dst, l.first...)
@@ -75,7 +75,7 @@ func decodeDiskLease(b []byte) (leaseRow, error) {
 	if !validTTL(ttl) || used > ttl || since > clock.MaxMillis+1 || (len(first) > 0 && l.Keys == 0) {
 		return leaseRow{}, fmt.Errorf("%w: invalid lease row: TTL %d ms, %d ms used, since %d, %d keys", kv.ErrCorrupt, ttl, used, since, l.Keys)
 	}
-	*l.since() = clock.Since(since)
+	l.Since = clock.Since(since)
 	return leaseRow{Lease: l, first: string(first), onDisk: true}, nil
 }
 

@@ -6,9 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/replkv/replkv/internal/base/capability"
 	"github.com/replkv/replkv/internal/base/failing"
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
@@ -51,18 +49,16 @@ type Options struct {
 	// OnTxn must not block, and must call no method of the store except State.
 	OnTxn func(txn *kv.Txn, succeeded bool, member string, rev kv.Revision)
 
+	// Limits, if set, make the store keep to its quota and to the disk's reserve of free space.
+	Limits *margin.Limits
+
 	// SmallPieces is for tests. It makes the store keep little in memory and remove history in small
 	// pieces, so that a few hundred writes exercise the same code paths as a million.
 	SmallPieces bool
 
 	limits          limits // default: formatLimits
 	laterCacheBytes int64  // see index.Options
-	//lint:ignore U1000 hidden.Of reaches it
-	ownLimits
 }
-
-// ownLimits is set for the stores of replkv itself.
-type ownLimits = hidden.Field[*margin.Limits]
 
 func (o Options) withDefaults() Options {
 	o.FS = cmp.Or(o.FS, disk.Default)
@@ -79,7 +75,7 @@ func (o Options) withDefaults() Options {
 // passive reports whether the store is on a file system that keeps all changes in memory, such as a reader's shadow.
 // Such a store applies entries and serves reads, but does not sort, collect or compact.
 func (o *Options) passive() bool {
-	_, ok := o.FS.(capability.MemoryFS)
+	_, ok := o.FS.(disk.MemoryFS)
 	return ok
 }
 

@@ -14,9 +14,9 @@ func (s *Store) Pressure() float64 {
 	return e.Pressure()
 }
 
-// backlog returns how many bytes Pebble has yet to compact. It is 0 while Pebble rests, because
+// Backlog returns how many bytes Pebble has yet to compact. It is 0 while Pebble rests, because
 // waiting would not reduce them.
-func (s *Store) backlog() int64 {
+func (s *Store) Backlog() int64 {
 	if e := s.eng.Load(); e != nil && e.Working() {
 		return e.Uncompacted()
 	}

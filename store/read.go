@@ -61,8 +61,8 @@ func (s *Store) Scan(r kv.Range, p Page) (items []kv.Item, rev kv.Revision, more
 	return s.scan(r, p, true)
 }
 
-// inspect is like Scan, but caches nothing. It is for reads that the application has not asked for.
-func (s *Store) inspect(r kv.Range, p Page) (items []kv.Item, more bool, err error) {
+// Inspect is like Scan, but caches nothing. It is for reads that the application has not asked for.
+func (s *Store) Inspect(r kv.Range, p Page) (items []kv.Item, more bool, err error) {
 	items, _, more, err = s.scan(r, p, false)
 	return items, more, err
 }
@@ -84,7 +84,7 @@ func (s *Store) HashAt(rev kv.Revision) (sum [32]byte, items int, err error) {
 	var b []byte
 	from := kv.All()
 	for {
-		page, more, err := s.inspect(from, Page{Revision: rev, Limit: sliceItems, MaxBytes: sliceBytes})
+		page, more, err := s.Inspect(from, Page{Revision: rev, Limit: sliceItems, MaxBytes: sliceBytes})
 		if err != nil {
 			return sum, 0, err
 		}

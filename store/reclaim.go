@@ -5,7 +5,6 @@ import (
 	"math"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
@@ -48,7 +47,7 @@ func (s *Store) room(e *database, opened time.Time) index.Room {
 	if most := s.mostBytes.Load(); most != nil {
 		r.Quota = *most - e.Size()
 	}
-	own := *hidden.Of(&s.opts)
+	own := s.opts.Limits
 	if own == nil {
 		r.Spare = r.Quota // SetRoom does not say which of the two it means
 		return r

@@ -30,8 +30,6 @@ func (s *Store) Replace(fresh *Store) error {
 
 // CopyTo creates a store with the same state in dir, which must not exist. It works on a refused
 // state, too. The copy shares its files with the original, as a Checkpoint does.
-//
-// Deprecated: replkv keeps a replaced state by renaming it.
 func (s *Store) CopyTo(dir string) error {
 	e := s.eng.Load()
 	if e == nil || !e.TryAcquire() {

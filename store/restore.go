@@ -163,14 +163,14 @@ func (a *applier) found(e *Entry) error {
 	}
 	a.st.Revision += command.FoundingGap
 	a.st.Compacted = a.st.Revision
-	a.st.clock().Restored = a.st.Format() >= command.Format4
+	a.st.Clock.Restored = a.st.Format() >= command.Format4
 	return a.configure(e.Index, e.Refs)
 }
 
 // resume raises the revision at the first command after a founding. Found cannot choose it, because several members
 // may found the same cluster at different times.
 func (a *applier) resume(env *command.Envelope) {
-	if c := a.st.clock(); c.Restored {
+	if c := &a.st.Clock; c.Restored {
 		c.Restored, c.FirstRevision = false, 0
 		a.st.Revision = max(a.st.Revision, kv.Revision(min(env.FirstRevision, command.MaxFirstRevision)))
 		a.st.Compacted = a.st.Revision

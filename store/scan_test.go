@@ -54,7 +54,7 @@ func TestScanOverlapsSlowReads(t *testing.T) {
 func TestScanFillsOnlyFreeCache(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := coldStore(t, Options{CacheBytes: 2 << 20}, 4000, func(int) int { return 1000 })
-		cached := func(key string) bool { _, ok, _ := cachedStore{l.s}.Get(key, 0, math.MaxInt); return ok }
+		cached := func(key string) bool { _, ok, _ := l.s.GetCached(key, 0, math.MaxInt); return ok }
 		if _, err := l.s.Get("03999", 0); err != nil || cached("00007") {
 			t.Fatalf("the cache is not empty: %v", err)
 		}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
@@ -18,10 +17,18 @@ import (
 // would look like the first entry of a log, which new members expect to receive.
 const seedIndex = 1
 
+// Seed is the data for a new cluster, whose items keep their revisions and versions.
+type Seed struct {
+	Revision kv.Revision // at least that of the newest item
+	Leases   []kv.LeaseInfo
+	// Items calls fn once for each key, in the order of ModRevision. fn does not keep the value.
+	Items func(fn func(kv.Item) error) error
+}
+
 // OpenSeeded creates a store of the newest format in dir, which must be empty, and opens it. The
 // caller must call Found next. If OpenSeeded fails, the contents of dir are unusable. It is meant
 // for replkv's own packages.
-func OpenSeeded(ctx context.Context, dir string, o Options, seed bridge.Seed) (*Store, error) {
+func OpenSeeded(ctx context.Context, dir string, o Options, seed Seed) (*Store, error) {
 	s := &Store{dir: dir, opts: o.withDefaults()}
 	if err := disk.MkdirAll(s.opts.FS, dir); err != nil {
 		return nil, fmt.Errorf("state: %w", err)
@@ -41,7 +48,7 @@ func OpenSeeded(ctx context.Context, dir string, o Options, seed bridge.Seed) (*
 }
 
 // seed writes each item as the only change of its key.
-func (w *rowWriter) seed(ctx context.Context, o Options, seed bridge.Seed) error {
+func (w *rowWriter) seed(ctx context.Context, o Options, seed Seed) error {
 	st := State{Index: seedIndex, Term: seedIndex, Revision: max(1, seed.Revision), raised: command.NewestFormat}
 	leases, err := seedLeases(seed.Leases, &o.limits)
 	if err != nil {

@@ -37,7 +37,8 @@ type State struct {
 	oldRules   bool      // see Format0Rules
 	lineage    [16]byte  // see Lineage
 	diskLeases int64     // the number of rows in row.SpaceDiskLease
-	stateClock
+	// Clock has the times by which leases run.
+	Clock clock.State
 }
 
 // A state of format 1 has a row of version 1. Releases of that format refuse version 2, and with it
@@ -74,7 +75,7 @@ func (s *State) append(dst []byte) []byte {
 	if flags&stateLineage != 0 {
 		dst = append(dst, s.lineage[:]...)
 	}
-	if c := s.clock(); flags&stateTimes != 0 {
+	if c := &s.Clock; flags&stateTimes != 0 {
 		for _, v := range [...]uint64{c.Running, c.Led, c.Proposed, c.FirstProposed, c.FirstRevision} {
 			dst = binary.AppendUvarint(dst, v)
 		}
@@ -94,7 +95,7 @@ func (s *State) flags() (f byte) {
 	} else if s.named() {
 		f = stateLineage
 	}
-	c := s.clock()
+	c := &s.Clock
 	if c.FirstRevision != 0 {
 		f |= stateTimes
 	}
@@ -119,7 +120,7 @@ func (s *State) decodeFlags(r *row.Reader) error {
 	if s.raised >= command.Format5 {
 		known |= stateDiskLeases
 	}
-	flags, c := r.Byte(), s.clock()
+	flags, c := r.Byte(), &s.Clock
 	if flags&^known != 0 {
 		return fmt.Errorf("%w: state row has unknown flags %#x", kv.ErrFormatTooNew, flags)
 	}

@@ -48,14 +48,14 @@ type heldCount struct{ keys, bytes uint64 }
 func (s *Store) ReadTxn(txn *kv.Txn) (res kv.TxnResult, err error) {
 	slot := longReadSlot{of: s.longReads}
 	defer slot.release()
-	return s.readTxn(txn, func() error {
+	return s.ReadTxnWith(txn, func() error {
 		slot.take()
 		return nil
 	})
 }
 
-// readTxn is ReadTxn without a slot. It ends if onLong returns an error.
-func (s *Store) readTxn(txn *kv.Txn, onLong func() error) (res kv.TxnResult, err error) {
+// ReadTxnWith is like ReadTxn, but takes no slot for long reads. It calls onLong instead. It ends if that returns an error.
+func (s *Store) ReadTxnWith(txn *kv.Txn, onLong func() error) (res kv.TxnResult, err error) {
 	v, err := s.view(0, true)
 	if err != nil {
 		return res, err

@@ -3,7 +3,6 @@ package store
 import (
 	"sync"
 
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/index"
 )
@@ -18,9 +17,6 @@ type View struct {
 
 	mu sync.Mutex // held during each read, so that Close waits for it
 	e  *database  // nil once closed
-
-	//lint:ignore U1000 hidden.Of reaches it
-	cachedReads
 }
 
 // View opens a view of revision rev, or of the newest revision if rev is 0.
@@ -34,7 +30,6 @@ func (s *Store) view(rev kv.Revision, history bool) (*View, error) {
 		return nil, err
 	}
 	v := &View{s: s, e: e, rev: rev}
-	*hidden.Of(v) = (*cachedView)(v)
 	if err := e.index.Admit(&v.hold, func() (kv.Revision, error) { return v.begin(history) }); err != nil {
 		e.Release()
 		return nil, err

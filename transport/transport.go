@@ -11,7 +11,6 @@ import (
 
 	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/dial"
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/wait"
 )
 
@@ -33,8 +32,6 @@ type Transport struct {
 	submitting sync.RWMutex
 
 	vacancy vacancyPeers
-	//lint:ignore U1000 hidden.Of reaches it
-	vacancyField
 
 	registered atomic.Bool                  // Register has succeeded
 	installing atomic.Pointer[installation] // the latest snapshot that raft has started to read
@@ -66,10 +63,9 @@ func New(cfg Config) (*Transport, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &Transport{cfg: cfg, busy: hidden.Of(&cfg).Busy, rpcs: make(chan raft.RPC)}
+	t := &Transport{cfg: cfg, busy: cfg.Busy, rpcs: make(chan raft.RPC)}
 	t.ctx, t.stop = context.WithCancelCause(context.Background())
 	t.vacancy = vacancyPeers{t: t, lost: make(chan struct{}, 1)}
-	*hidden.Of(t) = &t.vacancy
 	t.senders = wait.NewPool(t.ctx)
 	if cfg.Dial == nil {
 		t.cfg.Dial = dial.New(t.ctx).Dial

@@ -9,8 +9,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/replkv/replkv/internal/base/capability"
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport/peerpb"
 )
@@ -20,12 +18,12 @@ import (
 // turnTimeout limits the wait for a caller without a deadline.
 const turnTimeout = time.Minute
 
-var _ capability.TurnForwarder[*peerpb.TurnRequest] = (*vacancyPeers)(nil)
-
-// ForwardTurn uses the lane for snapshots, on which a follower sends none. A proxy may limit the calls
+// ForwardTurn waits for a turn in another member's line of conflicting Updates.
+//
+// It uses the lane for snapshots, on which a follower sends none. A proxy may limit the calls
 // on a connection, and those that wait for a turn must not hold up reads or votes.
-func (v *vacancyPeers) ForwardTurn(ctx context.Context, id, addr string, req *peerpb.TurnRequest) (revision int64, err error) {
-	err = v.t.call(ctx, id, addr, laneSnapshot, turnTimeout, func(ctx context.Context, cc *grpc.ClientConn) error {
+func (t *Transport) ForwardTurn(ctx context.Context, id, addr string, req *peerpb.TurnRequest) (revision int64, err error) {
+	err = t.call(ctx, id, addr, laneSnapshot, turnTimeout, func(ctx context.Context, cc *grpc.ClientConn) error {
 		m, err := peerpb.NewPeerClient(cc).Turn(ctx, req)
 		if status.Code(err) == codes.Unimplemented { // an older leader is no reason to replace the connection
 			return errors.ErrUnsupported
@@ -39,7 +37,7 @@ func (v *vacancyPeers) ForwardTurn(ctx context.Context, id, addr string, req *pe
 func (s peerServer) Turn(ctx context.Context, m *peerpb.TurnRequest) (*peerpb.TurnResponse, error) {
 	var rev kv.Revision
 	err := s.handle(ctx, func(ctx context.Context, _ Handler, _ Identity) error {
-		await := hidden.Of(&s.t.cfg).AwaitTurn
+		await := s.t.cfg.AwaitTurn
 		if await == nil {
 			return errors.ErrUnsupported
 		}

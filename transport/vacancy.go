@@ -10,16 +10,15 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/replkv/replkv/internal/base/dial"
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/bridge/vacancy"
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
-// vacancyField lets replkv reach Transport.vacancy.
-type vacancyField = hidden.Field[vacancy.Peers]
+// Vacancy returns what a member needs to replace a leader whose process has ended.
+func (t *Transport) Vacancy() vacancy.Peers { return &t.vacancy }
 
-// vacancyPeers implements vacancy.Peers, vacancy.Appends and capability.TurnForwarder.
+// vacancyPeers implements vacancy.Peers and vacancy.Appends.
 type vacancyPeers struct {
 	newestStream
 	t     *Transport

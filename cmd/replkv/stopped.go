@@ -13,7 +13,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/cmd/replkv/internal/records"
-	"github.com/replkv/replkv/internal/base/hidden"
+	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
@@ -82,7 +82,7 @@ func openStopped(dir string) (*replkv.Reader, error) {
 type stoppedStore struct{ *replkv.Reader }
 
 func (s stoppedStore) leases(context.Context, string, ...kv.ScanOption) records.LeaseFinder {
-	return records.LeasesOfState((*hidden.Of(s.Reader)).State)
+	return records.LeasesOfState(bridge.DirectoryOf(s.Reader).State)
 }
 
 func (s stoppedStore) Backup(ctx context.Context, w io.Writer, opts ...kv.ReadOption) (int64, error) {
@@ -91,7 +91,7 @@ func (s stoppedStore) Backup(ctx context.Context, w io.Writer, opts ...kv.ReadOp
 }
 
 func (s stoppedStore) origin(context.Context) string {
-	opened := *hidden.Of(s.Reader)
+	opened := bridge.DirectoryOf(s.Reader)
 	id := cmp.Or(opened.State.State().Lineage(), opened.Cluster())
 	return hex.EncodeToString(id[:])
 }

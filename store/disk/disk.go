@@ -12,7 +12,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/replkv/replkv/internal/base/capability"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/oserr"
 )
@@ -26,7 +25,7 @@ var Default FS = osFS{privateFS{vfs.Default}}
 
 // isDefault reports whether fs is Default, or one of replkv's own wrappers that only add checks to it.
 func isDefault(fs FS) bool {
-	_, stands := fs.(capability.DefaultFS)
+	_, stands := fs.(DefaultFS)
 	return stands || fs == Default
 }
 
@@ -118,3 +117,9 @@ func ReadFile(fs FS, name string, limit int64) ([]byte, error) {
 	}
 	return b, nil
 }
+
+// DefaultFS is a file system that passes its calls on to the operating system's.
+type DefaultFS interface{ StandsForDefault() }
+
+// MemoryFS is a file system that keeps all changes in memory.
+type MemoryFS interface{ WritesToMemory() }

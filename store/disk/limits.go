@@ -1,9 +1,6 @@
 package disk
 
-import (
-	"github.com/replkv/replkv/internal/base/capability"
-	"github.com/replkv/replkv/store/internal/oserr"
-)
+import "github.com/replkv/replkv/store/internal/oserr"
 
 // Resource is something that a disk can run out of. Its values are part of a member's status.
 type Resource string
@@ -22,8 +19,8 @@ type Limit struct {
 	Free, Total int64
 }
 
-// limiter is a file system that knows more limits than GetDiskUsage reports.
-type limiter = capability.LimitedFS[Limit]
+// LimitedFS is a file system that knows more limits than GetDiskUsage reports.
+type LimitedFS interface{ Limits(dir string) []Limit }
 
 // Limits returns the limits that leave the fewest bytes and the fewest inodes to files in dir. A
 // limit is zero if the file system does not report it. Inodes and quotas are known only on Linux.
@@ -32,7 +29,7 @@ func Limits(fs FS, dir string) (bytes, inodes Limit) {
 	if du, err := fs.GetDiskUsage(dir); err == nil {
 		all = append(all, Limit{Bytes, capped(du.AvailBytes), capped(du.TotalBytes)})
 	}
-	if l, ok := fs.(limiter); ok {
+	if l, ok := fs.(LimitedFS); ok {
 		all = append(all, l.Limits(dir)...)
 	}
 	for _, l := range all {

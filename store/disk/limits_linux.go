@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-var _ limiter = osFS{}
+var _ LimitedFS = osFS{}
 
 // Limits returns the file system's inodes, and the quotas of the process's user and group. The
 // kernel already includes a project's quota in what it reports about the file system.

@@ -11,7 +11,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/internal/base/wait"
 )
@@ -24,12 +23,14 @@ import (
 // for a manual compaction, which may therefore wait for the one in progress.
 type Scheduler struct {
 	*pebble.ConcurrencyLimitScheduler
+	// StepBytes is the approximate size of the tables in one step of Compact. It must not grow with the state,
+	// because the reserve of free space has to cover a step. 0 means margin.LargestStep.
+	StepBytes int64
+
 	ctx     context.Context // canceled by Stop
 	cancel  context.CancelFunc
 	tasks   sync.WaitGroup
 	closing wait.Lock // held in closeReleased
-	//lint:ignore U1000 hidden.Of reaches it
-	stepBytes
 
 	mu       sync.Mutex
 	db       *pebble.DB  // nil before Start and after Stop; guarded by mu
@@ -128,10 +129,6 @@ func (s *Scheduler) Compact(ctx context.Context, from, to []byte) error {
 	return err
 }
 
-// stepBytes is the approximate size of the tables in one step of Compact. It must not grow with the state,
-// because the reserve of free space has to cover a step. 0 means margin.LargestStep.
-type stepBytes = hidden.Field[int64]
-
 // steps divides a range of keys into steps, and returns where each of them ends.
 func (s *Scheduler) steps(from, to []byte) (ends [][]byte, err error) {
 	s.mu.Lock()
@@ -146,7 +143,7 @@ func (s *Scheduler) steps(from, to []byte) (ends [][]byte, err error) {
 	}
 	tables := slices.Concat(levels...)
 	slices.SortFunc(tables, func(a, b pebble.SSTableInfo) int { return bytes.Compare(a.Smallest.UserKey, b.Smallest.UserKey) })
-	size, step := uint64(0), uint64(cmp.Or(*hidden.Of(s), margin.LargestStep))
+	size, step := uint64(0), uint64(cmp.Or(s.StepBytes, margin.LargestStep))
 	for _, t := range tables {
 		if first := t.Smallest.UserKey; size >= step && bytes.Compare(from, first) < 0 && bytes.Compare(first, to) < 0 {
 			ends, from, size = append(ends, first), first, 0

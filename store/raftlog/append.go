@@ -6,8 +6,6 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/replkv/replkv/internal/base/hidden"
 )
 
 // StoreLog calls StoreLogs with a single entry.
@@ -76,7 +74,7 @@ func (l *Log) encode(entries []*raft.Log) (encoded, error) {
 		b = appendEntry(b, entry)
 		rows[i] = b[start:]
 		decodeEntry(entry.Index, rows[i], &stored[i])
-		if *hidden.Of(l) {
+		if l.opts.KeepData {
 			stored[i].Data = shared(entry.Data)
 			stored[i].Extensions = shared(entry.Extensions)
 		}
@@ -89,7 +87,7 @@ const maxSpareFrame = 3 << 20
 
 // recycle keeps the buffer of a written frame for the next one, unless the tail refers to it.
 func (l *Log) recycle(b []byte) {
-	if !*hidden.Of(l) || cap(b) > maxSpareFrame {
+	if !l.opts.KeepData || cap(b) > maxSpareFrame {
 		return
 	}
 	select {

@@ -7,14 +7,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/store/raftlog"
 )
 
 func TestReusedFramesKeepEntriesIntact(t *testing.T) {
-	o := raftlog.Options{FS: vfs.NewMem(), CacheBytes: 64 << 20}
+	o := raftlog.Options{FS: vfs.NewMem(), CacheBytes: 64 << 20, KeepData: true}
 	l := open(t, "log", o)
-	*hidden.Of(l) = true
 	var data [][]byte
 	for i, size := range []int{100_000, 10, 0, 4 << 20, 100_000, 99_999} {
 		data = append(data, bytes.Repeat([]byte{byte(i + 1)}, size))

@@ -13,8 +13,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/replkv/replkv/internal/base/hidden"
 )
 
 // Store is the store that a Guard protects. The Guard also uses the following methods if the store
@@ -122,8 +120,6 @@ type Guard struct {
 	sizer  sizer   // nil if the store does not count bytes
 	keeper *keeper // writes the floor; nil if there is none
 	pins   pins
-	//lint:ignore U1000 hidden.Of reaches it
-	guardAccess
 	// tornVote is set while the stored candidate may belong to an older vote than the stored term.
 	tornVote atomic.Bool
 
@@ -131,12 +127,6 @@ type Guard struct {
 	closeErr  error
 	closing   []<-chan struct{} // closed as the parts end, which may be after Close if the disk hangs
 }
-
-// guardAccess holds the parts of a Guard that only replkv itself uses.
-type guardAccess = hidden.Field[struct {
-	Trim    func(keep uint64, tailBytes int64, flush func() (durable uint64, err error)) (first uint64, err error)
-	Blocked func() bool
-}]
 
 // A Store may have these methods of Log.
 type (
@@ -151,8 +141,6 @@ func NewGuard(store Store, o GuardOptions) *Guard {
 	o = o.withDefaults()
 	g := &Guard{store: store, opts: o, failed: newFailure(o.Logger, o.OnFatal)}
 	g.sizer, _ = store.(sizer)
-	hidden.Of(g).Trim = g.trim
-	hidden.Of(g).Blocked = g.blocked
 	bounded, ok := store.(boundedWriter)
 	if o.Deadline > 0 && (!ok || !bounded.WritesBounded()) {
 		g.worker = startWorker(g.failed)
@@ -246,8 +234,8 @@ func (g *Guard) close() error {
 	return cmp.Or(closeStore(), floorErr)
 }
 
-// blocked reports whether a hanging disk still keeps files open. Close must have returned.
-func (g *Guard) blocked() bool {
+// Blocked reports whether a hanging disk still keeps files open. Close must have returned.
+func (g *Guard) Blocked() bool {
 	for _, ended := range g.closing {
 		select {
 		case <-ended:

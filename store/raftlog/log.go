@@ -13,7 +13,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
@@ -29,16 +28,10 @@ var (
 	_ failureReporter        = (*Log)(nil)
 )
 
-// keepsData lets the tail keep the Data of stored entries, as raft's own cache does, so that frames
-// can be reused. Only replkv sets it, because StoreLogs promises others a copy.
-type keepsData = hidden.Field[bool]
-
 // Log is raft's log and stable store. It is safe for concurrent use. Writes run one at a time, in
 // parallel with reads.
 type Log struct {
-	//lint:ignore U1000 hidden.Of reaches it
-	keepsData
-	frames chan []byte // holds a buffer for the next frame, if keepsData is set
+	frames chan []byte // holds a buffer for the next frame, if Options.KeepData is set
 
 	opts   Options
 	dir    string

@@ -44,6 +44,9 @@ type Options struct {
 	OnFatal func(error)
 	// SegmentBytes is the size at which the log starts a new file. 0 means DefaultSegmentBytes.
 	SegmentBytes int64
+	// KeepData lets the cache keep the Data of stored entries instead of a copy, as raft's own cache
+	// does. The caller must then never change that Data.
+	KeepData bool
 }
 
 func (o Options) withDefaults() Options {

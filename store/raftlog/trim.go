@@ -2,14 +2,14 @@ package raftlog
 
 // This file gives disk space back: when there is little of it, and when a single store is closed.
 
-// trim deletes the spare files, and the oldest files of the log. It keeps the entries from keep on,
+// Trim deletes the spare files, and the oldest files of the log. It keeps the entries from keep on,
 // the last tailBytes unless TrailingBytes is less, what is pinned, and what the state does not hold
 // durably. It calls flush only if that frees a file. The newest file stays, unless tailBytes is
 // negative. It returns the first index that is left, or 0 if the log is empty or the store is not a
 // Log.
 //
 // Unlike the methods that raft calls, trim does not end the goroutine after an error.
-func (g *Guard) trim(keep uint64, tailBytes int64, flush func() (uint64, error)) (first uint64, err error) {
+func (g *Guard) Trim(keep uint64, tailBytes int64, flush func() (uint64, error)) (first uint64, err error) {
 	l, ok := g.store.(*Log)
 	if !ok {
 		return 0, nil

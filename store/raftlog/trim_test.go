@@ -37,7 +37,7 @@ func TestTrimKeeps(t *testing.T) {
 		if c.pinned > 0 {
 			g.Pin(c.pinned)
 		}
-		first, err := g.trim(c.keep, c.tail, func() (uint64, error) { return c.durable, nil })
+		first, err := g.Trim(c.keep, c.tail, func() (uint64, error) { return c.durable, nil })
 		if err != nil || first != c.want {
 			t.Errorf("%s: the log begins at %d, want %d: %v", name, first, c.want, err)
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/replkv/replkv/internal/testkit/membucket"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/replkvtest"
+	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -43,7 +44,7 @@ func seeded(t *testing.T, fs *disk.Mem, before func(i int)) *cluster.Cluster {
 	m := c.At(0)
 	m.FS = fs
 	cfg := replkv.Config{Dir: "data", ID: m.ID, Addr: m.Addr, InsecurePeers: true, InitialCluster: []replkv.Member{{ID: m.ID, Addr: m.Addr}}}
-	seed := bridge.Seed{Revision: seedKeys, Leases: []replkv.LeaseInfo{{ID: seedLease, TTL: time.Hour, Remaining: time.Hour}}}
+	seed := store.Seed{Revision: seedKeys, Leases: []replkv.LeaseInfo{{ID: seedLease, TTL: time.Hour, Remaining: time.Hour}}}
 	seed.Items = func(fn func(replkv.Item) error) (err error) {
 		for i := 0; i < seedKeys && err == nil; i++ {
 			before(i)

@@ -35,8 +35,7 @@ func Step(total int64) int64 {
 // progress.
 const Last = 1 << 20
 
-// Limits make a store keep to the reserve and to its quota from its start. They are a hidden field
-// of store.Options.
+// Limits make a store keep to the reserve and to its quota from its start.
 type Limits struct {
 	Quota    int64        // 0 means none
 	Promised atomic.Int64 // the store keeps the result of the function Promised here
@@ -47,8 +46,8 @@ type Limits struct {
 // about four times the size of long keys.
 func Promised(keys, keyBytes uint64) int64 { return int64(64*keys + 5*keyBytes) }
 
-// Exchange is how members tell each other how many bytes of deletions their disks have room for. It
-// is a hidden field of transport.Config. 0 means that there is plenty of room. The methods must not
+// Exchange is how members tell each other how many bytes of deletions their disks have room for.
+// 0 means that there is plenty of room. The methods must not
 // block.
 type Exchange interface {
 	// OwnRoom is sent with each request for a read index, and the leader passes it to HearOwnRoom.

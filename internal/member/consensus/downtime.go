@@ -8,7 +8,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/internal/member/condition"
@@ -85,7 +84,7 @@ func (n *Node) proposeDowntime(term uint64) error {
 		}
 	}
 	st := n.cfg.State.State()
-	old := *hidden.Of(&st)
+	old := st.Clock
 	if !n.Leads(term) {
 		return raft.ErrNotLeader
 	}

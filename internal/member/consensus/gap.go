@@ -8,7 +8,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/codec/clock"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/store"
@@ -76,7 +75,7 @@ func (g *gap) applied(st *store.State) {
 func (g *gap) began(st store.State) (_ time.Time, counts bool) {
 	const uncounted = "the downtime does not count against keys with a TTL"
 	cfg := &g.node.cfg
-	old := *hidden.Of(&st)
+	old := st.Clock
 	since := g.since.Load()
 	switch {
 	case old.Restored && cfg.Revived != nil && cfg.Revived(st): // for a store without a disk, that is an ordinary restart

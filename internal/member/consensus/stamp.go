@@ -3,7 +3,6 @@ package consensus
 import (
 	"time"
 
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/store"
 )
@@ -32,7 +31,7 @@ func (n *Node) RunningTime(term uint64) (millis uint64, ok bool) {
 	if st.CommandTerm != term || !n.Leads(term) {
 		return 0, false
 	}
-	running := hidden.Of(&st)
+	running := &st.Clock
 	running.Advance(n.termStart.Load().tenure(), term)
 	return running.Running, true
 }
@@ -51,7 +50,7 @@ func (n *Node) envelope() command.Envelope {
 	if s := n.termStart.Load(); n.Leads(s.term) {
 		env.Tenure = s.tenure()
 	}
-	if hidden.Of(&st).Restored {
+	if st.Clock.Restored {
 		env.FirstRevision = uint64(n.cfg.Dir.FirstRevision(st, now))
 	}
 	return env

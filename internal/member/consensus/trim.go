@@ -1,10 +1,6 @@
 package consensus
 
-import (
-	"github.com/hashicorp/raft"
-
-	"github.com/replkv/replkv/internal/base/hidden"
-)
+import "github.com/hashicorp/raft"
 
 // This file shortens the log on a full disk or at Close, beyond what raft's snapshots do.
 
@@ -12,7 +8,7 @@ import (
 // tailBytes, and the entries from the one at which flush has made the state durable. With a
 // negative tailBytes, it may empty the log.
 func (n *Node) TrimLog(keep uint64, tailBytes int64, flush func() (durable uint64, err error)) error {
-	first, err := hidden.Of(n.cfg.Log).Trim(keep, tailBytes, flush)
+	first, err := n.cfg.Log.Trim(keep, tailBytes, flush)
 	if err == nil {
 		n.trimmed.Store(first)
 	}

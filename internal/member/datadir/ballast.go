@@ -7,7 +7,6 @@ import (
 	"regexp"
 	"strconv"
 
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
@@ -69,7 +68,7 @@ func (d *Dir) StateBytes() int64 {
 
 // limited makes a state keep to the reserve and the quota when it copies its own rows.
 func (c *Config) limited(o store.Options) store.Options {
-	*hidden.Of(&o) = &margin.Limits{Quota: c.Quota}
+	o.Limits = &margin.Limits{Quota: c.Quota}
 	return o
 }
 

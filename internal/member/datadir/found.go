@@ -10,7 +10,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
@@ -28,7 +27,7 @@ func Restore(ctx context.Context, cfg Config, r io.Reader) (store.StreamInfo, er
 
 // Import is like Restore, but takes the data from a seed. The cluster must have a single member, because
 // each call creates a cluster with another ID.
-func Import(ctx context.Context, cfg Config, seed bridge.Seed) (store.StreamInfo, error) {
+func Import(ctx context.Context, cfg Config, seed store.Seed) (store.StreamInfo, error) {
 	if len(cfg.First) > 1 {
 		return store.StreamInfo{}, fmt.Errorf("%w: InitialCluster must contain only this member; the others can join later", kv.ErrInvalidConfig)
 	}

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
@@ -53,7 +52,7 @@ func (r Reach) Founded() Reach {
 
 // ReachOf returns the revision of a state, and the time of its newest command.
 func ReachOf(st store.State) Reach {
-	return Reach{st.Revision, int64(min(cmp.Or(hidden.Of(&st).Proposed, st.TimeMillis, undated), 1<<62))}
+	return Reach{st.Revision, int64(min(cmp.Or(st.Clock.Proposed, st.TimeMillis, undated), 1<<62))}
 }
 
 // FirstRevision returns the revision at which a founded state goes on, if its first command is
@@ -62,7 +61,7 @@ func (d *Dir) FirstRevision(founded store.State, now time.Time) kv.Revision {
 	first := ReachOf(founded).At(now).Revision
 	// A newer backup is younger, so all backups of a cluster also count from its beginning, unless
 	// that has an absurd time.
-	c := hidden.Of(&founded)
+	c := &founded.Clock
 	if began := (Reach{kv.Revision(min(c.FirstRevision, command.MaxFirstRevision)), int64(min(c.FirstProposed, 1<<62))}); now.UnixMilli()-began.Millis < longestAge.Milliseconds() {
 		first = max(first, began.Founded().At(now).Revision)
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -34,7 +33,7 @@ func (l *Leases) MayWriteOverdue() bool {
 	return l.anyOwn() || (lost != nil && time.Since(*lost) >= kv.MinLeaseTTL)
 }
 
-func (l *Leases) anyOwn() bool { return hidden.Of(l.cfg.State).AnyOwn() }
+func (l *Leases) anyOwn() bool { return l.cfg.State.LeaseTable.AnyOwn() }
 
 // AwaitOverdue waits until the leader has deleted the overdue keys, or cannot do so.
 func (l *Leases) AwaitOverdue(ctx context.Context) error {

@@ -17,7 +17,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/replkv/replkv/internal/base/capability"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -126,16 +125,16 @@ func (f *FS) Watch(ctx context.Context) {
 // Unwrap returns the wrapped file system.
 func (f *FS) Unwrap() disk.FS { return f.FS }
 
-var _ capability.DefaultFS = (*FS)(nil)
+var _ disk.DefaultFS = (*FS)(nil)
 
 // StandsForDefault tells package disk to treat f like disk.Default.
 func (f *FS) StandsForDefault() {}
 
-var _ capability.LimitedFS[disk.Limit] = (*FS)(nil)
+var _ disk.LimitedFS = (*FS)(nil)
 
 // Limits passes on the limits on inodes and quotas, which disk.Default knows on Linux.
 func (f *FS) Limits(dir string) []disk.Limit {
-	if l, ok := f.FS.(capability.LimitedFS[disk.Limit]); ok {
+	if l, ok := f.FS.(disk.LimitedFS); ok {
 		return l.Limits(dir)
 	}
 	return nil

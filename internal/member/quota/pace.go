@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/internal/base/wait"
 )
@@ -70,7 +69,7 @@ func (q *Quota) awaitCompactions(ctx, limit context.Context, bytes int64) {
 }
 
 func (q *Quota) outrunsCompactions(bytes int64) bool {
-	return q.budget.tight.Load() && !q.budget.leavesRoomToCompact(hidden.Of(q.cfg.Dir.State).Backlog(), bytes)
+	return q.budget.tight.Load() && !q.budget.leavesRoomToCompact(q.cfg.Dir.State.Backlog(), bytes)
 }
 
 // leavesRoomToCompact reports whether a backlog can still be copied after a deletion has added so

@@ -11,7 +11,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/call"
 	"github.com/replkv/replkv/internal/member/condition"
@@ -161,11 +160,11 @@ func (r *Reader) Txn(ctx context.Context, t *kv.Txn) (kv.TxnResult, error) {
 	t = cloneTxn(t)
 	if getsFewKeys(t) { // a client's Update begins like this, in place of a Get
 		return valuesFromState(ctx, r, "Txn", largestInTxn, func() (kv.TxnResult, error) {
-			return hidden.Of(r.state).ReadTxn(t, func() error { return nil })
+			return r.state.ReadTxnWith(t, func() error { return nil })
 		})
 	}
 	return longFromState(ctx, r, "Txn", r.LongReads, func(proceed func() error) (kv.TxnResult, error) {
-		return hidden.Of(r.state).ReadTxn(t, proceed)
+		return r.state.ReadTxnWith(t, proceed)
 	})
 }
 

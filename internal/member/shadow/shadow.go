@@ -10,7 +10,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/replkv/replkv/internal/base/capability"
 	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/store/disk"
 )
@@ -52,7 +51,7 @@ type shadow struct {
 	mark string
 }
 
-var _ capability.MemoryFS = shadow{}
+var _ disk.MemoryFS = shadow{}
 
 // WritesToMemory makes a state on this file system leave its files as they are. Rewriting them
 // would copy them into memory.

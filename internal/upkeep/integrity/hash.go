@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/timeouts"
@@ -69,7 +68,7 @@ func hashRange(state *store.Store, rev kv.Revision, from, to string) (hashed, er
 	if to != "" {
 		keys = kv.Between(from, max(from, to))
 	}
-	items, more, err := hidden.Of(state).Inspect(keys, store.Page{Revision: rev, Limit: rangeItems, MaxBytes: rangeBytes})
+	items, more, err := state.Inspect(keys, store.Page{Revision: rev, Limit: rangeItems, MaxBytes: rangeBytes})
 	if err != nil {
 		return hashed{}, err
 	}

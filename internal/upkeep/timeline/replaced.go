@@ -9,7 +9,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/datadir"
@@ -228,7 +227,7 @@ func (u *Uploader) restoredRevision(own *catalog.OwnerRecord) kv.Revision {
 	}
 	st := u.cfg.State.State()
 	founded := own.Origin.Revision + command.FoundingGap // until its first command
-	return max(founded, kv.Revision(hidden.Of(&st).FirstRevision))
+	return max(founded, kv.Revision(st.Clock.FirstRevision))
 }
 
 // hasUploadedAll reports whether the objects of own's timeline have every write of a sealed member.

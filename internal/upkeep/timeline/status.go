@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/archive"
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/upkeep/catalog"
 	"github.com/replkv/replkv/kv"
@@ -69,7 +68,7 @@ type Report struct {
 // branch point. Such data has no running time from before the present term. A newly joined member knows
 // no more until it has polled the archive.
 func restoredFromOldData(st *store.State) bool {
-	c := hidden.Of(st)
+	c := &st.Clock
 	return st.Revision > command.FoundingGap && c.Running == c.Led
 }
 

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/client"
-	"github.com/replkv/replkv/internal/base/hidden"
 	"github.com/replkv/replkv/internal/base/leasemove"
 	"github.com/replkv/replkv/internal/base/quote"
 	"github.com/replkv/replkv/kv"
@@ -133,14 +132,14 @@ func (s storedLeases) Find(_ context.Context, ids []kv.LeaseID) ([]leasemove.Inf
 	if s.state == nil {
 		return make([]leasemove.Info, len(ids)), nil
 	}
-	rows, err := hidden.Of(s.state).Rows.Find(ids)
+	rows, err := s.state.LeaseRows().Find(ids)
 	if err != nil {
 		return nil, err
 	}
 	st := s.state.State()
 	infos := make([]leasemove.Info, len(rows))
 	for i, l := range rows {
-		infos[i].LeaseInfo = kv.LeaseInfo{ID: l.ID, TTL: l.TTL, Remaining: hidden.Of(&st).Left(l.Remaining, l.Since)}
+		infos[i].LeaseInfo = kv.LeaseInfo{ID: l.ID, TTL: l.TTL, Remaining: st.Clock.Left(l.Remaining, l.Since)}
 		infos[i].Kind = leasemove.KindOf(l.Own)
 	}
 	return infos, nil
@@ -287,7 +286,7 @@ func (r *remoteLeases) lookUp(ctx context.Context, leases []*leasemove.Info) err
 }
 
 func (r *remoteLeases) list(ctx context.Context) error {
-	for page, err := range (*hidden.Of(r.db)).LeasePages(ctx) {
+	for page, err := range r.db.LeasePages(ctx) {
 		for i := 0; i < len(page) && err == nil; i++ {
 			err = r.remember(&page[i])
 		}
