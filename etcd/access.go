@@ -112,7 +112,7 @@ func (s *server) mayLease(ctx context.Context, op string, id int64) error {
 	}
 	if s.Authorize != nil {
 		allows := func(a replkv.Access) bool { return s.ask(ctx, a) == nil }
-		keys, err := bridge.LeaseRightsOf(s.store).LeaseKeysToCheck(ctx, replkv.LeaseID(id), op, allows)
+		keys, err := s.store.LeaseKeysToCheck(ctx, replkv.LeaseID(id), op, allows)
 		if err != nil {
 			return grpcError(ctx, err)
 		}

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/bridge"
+	"github.com/replkv/replkv/internal/base/audit"
 )
 
 // This file decides which of etcd's calls appear in the audit log.
@@ -28,8 +28,8 @@ func (s *server) auditCall(ctx context.Context, op string, request any, user fun
 	if !slices.Contains(administration, op) && alarm.GetAction() == pb.AlarmRequest_GET {
 		return func(response any, err error) {
 			if !s.auditRefusal(ctx, op, request, err) {
-				if n := s.auditBulk(ctx, op, request, response, err); n >= bridge.ManyKeys {
-					s.audit.Bulk(ctx, "many keys read", "op", op, "count", n)
+				if n := s.auditBulk(ctx, op, request, response, err); n >= audit.ManyKeys {
+					s.store.Bulk(ctx, "many keys read", "op", op, "count", n)
 				}
 			}
 		}
@@ -38,7 +38,7 @@ func (s *server) auditCall(ctx context.Context, op string, request any, user fun
 	args := append([]any{"op", op}, subject(request)...)
 	return func(_ any, err error) {
 		if !s.auditRefusal(ctx, op, request, err) {
-			s.audit.Administered(ctx, "administration requested", append(args, "error", err)...)
+			s.store.Administered(ctx, "administration requested", append(args, "error", err)...)
 		}
 	}
 }
@@ -54,7 +54,7 @@ func (s *server) auditRefusal(ctx context.Context, op string, request any, err e
 		(op != "Authenticate" || why.Code() != codes.Unknown) { // as for a user without a password
 		return false
 	}
-	s.audit.Refused(ctx, "call refused", slices.Concat([]any{"op", op}, subject(request), []any{"error", why.Message()})...)
+	s.store.Refused(ctx, "call refused", slices.Concat([]any{"op", op}, subject(request), []any{"error", why.Message()})...)
 	return true
 }
 
@@ -72,14 +72,14 @@ func (s *server) beginCall(ctx context.Context) (_ context.Context, user func() 
 		}
 		return ""
 	})
-	return s.audit.WithUser(ctx, user), user
+	return s.store.WithUser(ctx, user), user
 }
 
 // beginOperation is like beginCall for replkv's admin service, which also accepts a password in
 // place of a token.
 func (s *server) beginOperation(ctx context.Context) context.Context {
 	if name, _, given := basicAuth(ctx); given {
-		return s.audit.WithUser(ctx, func() string { return name })
+		return s.store.WithUser(ctx, func() string { return name })
 	}
 	ctx, _ = s.beginCall(ctx)
 	return ctx
@@ -127,7 +127,7 @@ type ranged interface {
 func isAll(keys replkv.Range) bool { return keys.Covers(keyRange([]byte{0}, []byte{0})) }
 
 func (s *server) auditRead(ctx context.Context, op string, keys replkv.Range) {
-	s.audit.Bulk(ctx, "range read", "op", op, "keys", keys)
+	s.store.Bulk(ctx, "range read", "op", op, "keys", keys)
 }
 
 // auditBulk logs a call that has read or deleted many keys. After an error, a deletion may still
@@ -137,7 +137,7 @@ func (s *server) auditBulk(ctx context.Context, op string, request, response any
 	switch r := request.(type) {
 	case *pb.RangeRequest:
 		res, _ := response.(*pb.RangeResponse)
-		if n := len(res.GetKvs()); n >= bridge.ManyKeys || (n > 0 && isAll(keyRange(r.Key, r.RangeEnd))) {
+		if n := len(res.GetKvs()); n >= audit.ManyKeys || (n > 0 && isAll(keyRange(r.Key, r.RangeEnd))) {
 			s.auditRead(ctx, op, keyRange(r.Key, r.RangeEnd))
 		} else {
 			read = n
@@ -146,9 +146,9 @@ func (s *server) auditBulk(ctx context.Context, op string, request, response any
 		switch res, _ := response.(*pb.DeleteRangeResponse); {
 		case len(r.RangeEnd) == 0:
 		case res.GetDeleted() > 0:
-			s.audit.Bulk(ctx, "range deleted", slices.Concat([]any{"op", op, "deleted", res.Deleted}, subject(r))...)
+			s.store.Bulk(ctx, "range deleted", slices.Concat([]any{"op", op, "deleted", res.Deleted}, subject(r))...)
 		case err != nil && status.Code(err) != codes.InvalidArgument:
-			s.audit.Bulk(ctx, "range perhaps deleted", slices.Concat([]any{"op", op, "error", err}, subject(r))...)
+			s.store.Bulk(ctx, "range perhaps deleted", slices.Concat([]any{"op", op, "error", err}, subject(r))...)
 		}
 	case *pb.TxnRequest:
 		res, _ := response.(*pb.TxnResponse)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/etcd/internal/roster"
-	"github.com/replkv/replkv/internal/bridge"
+	"github.com/replkv/replkv/internal/base/peerlist"
 )
 
 func unimplemented(what string) error {
@@ -100,7 +100,7 @@ func (s *clusterServer) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (
 		return nil, rpctypes.ErrGRPCMemberBadURLs
 	}
 	m, err := s.NewMember(r.PeerURLs[0])
-	if err != nil || bridge.CheckNewAddr(m.Addr, true) != nil { // the store sees the address of a voter only when it joins
+	if err != nil || peerlist.CheckNewAddr(m.Addr, true) != nil { // the store sees the address of a voter only when it joins
 		return nil, rpctypes.ErrGRPCMemberBadURLs
 	}
 	if _, err := s.find(memberID(m.ID)); err == nil {

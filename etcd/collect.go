@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/bridge"
 )
 
 // This file reads the items of a response, so that the memory follows the size of the response, and
@@ -40,7 +39,7 @@ type collector struct {
 }
 
 func (s *server) newCollector(ctx context.Context) *collector {
-	return &collector{limit: bridge.ResponsesOf(s.store).MaxResponseBytes(ctx)}
+	return &collector{limit: s.store.MaxResponseBytes(ctx)}
 }
 
 // fits returns an error unless the response has room for size more bytes.

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/bridge"
 )
 
 // This file counts the keys that follow a page. Each response contains the exact number of keys in
@@ -105,7 +104,7 @@ func (s *server) moveBookmark(ctx context.Context, m *bookmark, scan scanner, re
 	if distance(m.rev, rev) > m.rest {
 		return false
 	}
-	keys, ok, err := bridge.ChangesOf(s.store).ChangedKeys(ctx, after(all, m.last), min(m.rev, rev), max(m.rev, rev), int(m.rest/changeCost))
+	keys, ok, err := s.store.ChangedKeys(ctx, after(all, m.last), min(m.rev, rev), max(m.rev, rev), int(m.rest/changeCost))
 	if err != nil || !ok {
 		return false
 	}

@@ -21,6 +21,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge"
+	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/store"
 )
 
@@ -92,9 +93,9 @@ type importer struct {
 	changes *bolt.Bucket
 	seed    store.Seed
 	leases  map[int64]*leaseUse
-	live    bridge.Sorter // its keys are the bolt keys of the changes to import
-	users   []byte        // the value of usersKey, if there are users or roles
-	loss    error         // is set if a key must be left out
+	live    *sorter // its keys are the bolt keys of the changes to import
+	users   []byte  // the value of usersKey, if there are users or roles
+	loss    error   // is set if a key must be left out
 }
 
 // leaseUse counts the keys of a lease.
@@ -209,9 +210,9 @@ func (im *importer) keep(c surveyed) error {
 	}
 	if l := im.leases[c.lease]; l != nil {
 		l.keys, l.bytes = l.keys+1, l.bytes+uint64(len(c.key))
-		if l.keys > bridge.MaxLeaseKeys || l.bytes > bridge.MaxLeaseKeyBytes {
+		if l.keys > command.MaxLeaseKeys2 || l.bytes > command.MaxLeaseKeyBytes2 {
 			return fmt.Errorf("%w: lease %016x, which has the key %.200q, exceeds the limit of %d keys or %d bytes of keys",
-				replkv.ErrTooLarge, c.lease, c.key, bridge.MaxLeaseKeys, bridge.MaxLeaseKeyBytes)
+				replkv.ErrTooLarge, c.lease, c.key, command.MaxLeaseKeys2, command.MaxLeaseKeyBytes2)
 		}
 	}
 	return im.live.Add(bytes.Clone(c.change), nil)

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/bridge"
 )
 
 type keepAliveStream = grpc.BidiStreamingServer[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse]
@@ -120,7 +119,7 @@ func (s *leaseServer) admitKeepAlive(ctx context.Context, r keepAliveRequest) (r
 	if err := s.mayLease(ctx, "LeaseKeepAlive", r.id); err != nil {
 		return false, err
 	}
-	return bridge.KeepAlivesOf(s.store).LogsKeepAlive(ctx, replkv.LeaseID(r.id)), nil
+	return s.store.LogsKeepAlive(ctx, replkv.LeaseID(r.id)), nil
 }
 
 func (s *leaseServer) keepAlive(ctx context.Context, id int64) renewal {

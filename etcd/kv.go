@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/bridge"
+	"github.com/replkv/replkv/internal/base/audit"
 )
 
 type kvServer struct {
@@ -274,7 +274,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingSe
 	if err := s.may(ctx, replkv.AccessRead, "RangeStream", all); err != nil {
 		return err
 	}
-	if !r.CountOnly && (r.Limit == 0 || r.Limit >= bridge.ManyKeys) && len(r.RangeEnd) > 0 { // clients stream only what may be large
+	if !r.CountOnly && (r.Limit == 0 || r.Limit >= audit.ManyKeys) && len(r.RangeEnd) > 0 { // clients stream only what may be large
 		s.auditRead(ctx, "RangeStream", all)
 	}
 	rev := cmp.Or(max(0, r.Revision), newest)

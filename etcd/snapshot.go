@@ -16,7 +16,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/store"
 )
 
@@ -55,8 +54,6 @@ const deletionKeyLen = 8 + 1 + 8 + 1
 // sortBytes is the memory for sorting the changes of a snapshot.
 const sortBytes = 16 << 20
 
-func newSorter() (bridge.Sorter, error) { return bridge.NewSorter("replkv-etcd-sort-", sortBytes) }
-
 // Snapshot sends this member's state as an etcd snapshot. The history is not included, so etcd considers it compacted.
 // As in etcd, it needs no quorum.
 func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream grpc.ServerStreamingServer[pb.SnapshotResponse]) error {
@@ -64,7 +61,7 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream grpc.ServerSt
 	if err := s.mayOperate(ctx, "Snapshot"); err != nil {
 		return err
 	}
-	s.audit.Bulk(ctx, "snapshot of all data started")
+	s.store.Bulk(ctx, "snapshot of all data started")
 	return grpcError(ctx, s.snapshot(ctx, stream.Send))
 }
 

@@ -14,7 +14,7 @@ import (
 
 // snapshotLeases collects the leases of a snapshot on disk. The key of a row is the lease's ID and
 // one of the marks below, and its value is the TTL in seconds. The first row of an ID counts.
-type snapshotLeases struct{ bridge.Sorter }
+type snapshotLeases struct{ *sorter }
 
 const (
 	leaseListed byte = iota // the member has the lease
@@ -26,7 +26,7 @@ func (l snapshotLeases) add(id replkv.LeaseID, mark byte, ttl int64) error {
 }
 
 func (l snapshotLeases) list(ctx context.Context, state bridge.Frozen) error {
-	for info, err := range bridge.LeasesOf(state).EachLease(ctx) {
+	for info, err := range state.EachLease(ctx) {
 		if err == nil {
 			err = l.add(info.ID, leaseListed, int64(info.TTL/time.Second))
 		}

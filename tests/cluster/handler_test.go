@@ -42,7 +42,7 @@ func TestWhoWaitsForRepair(t *testing.T) {
 		}
 		check("the application's handler", true, func(ctx context.Context) error { return app.Call(ctx, "app:1") })
 		check("a call of etcd's API", false, func(ctx context.Context) error {
-			return get(bridge.AuditorOf(bridge.Of(db)).WithUser(ctx, func() string { return "" }))
+			return get(bridge.Of(db).WithUser(ctx, func() string { return "" }))
 		})
 		remote := replkvv1.NewKVClient(app.Conn("app:1"))
 		check("a client's Get", false, func(ctx context.Context) error {

@@ -254,7 +254,7 @@ func (n *node) intercept(ctx context.Context, request any, info *grpc.UnaryServe
 }
 
 func (n *node) failedHandshake(from net.Addr, err error) {
-	bridge.AuditorOf(bridge.Of(n.db)).Handshake(from, err)
+	bridge.Of(n.db).Handshake(from, err)
 }
 
 func (n *node) serveWeb(l *side, h http.Handler) *http.Server {

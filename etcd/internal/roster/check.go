@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/replkv/replkv/etcd/internal/endpoint"
-	"github.com/replkv/replkv/internal/bridge"
+	"github.com/replkv/replkv/internal/base/peerlist"
 )
 
 const (
@@ -21,7 +21,7 @@ const (
 // writes. Such an entry would spread to all members, and a later change might not replace it.
 func (t table) check() error {
 	for id, e := range t {
-		if err := errors.Join(bridge.CheckID(id), e.check()); err != nil {
+		if err := errors.Join(peerlist.CheckID(id), e.check()); err != nil {
 			return fmt.Errorf("the entry of member %.63q: %.300s", id, err)
 		}
 	}

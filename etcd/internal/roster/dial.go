@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/etcd/internal/endpoint"
-	"github.com/replkv/replkv/internal/bridge"
+	"github.com/replkv/replkv/internal/base/wait"
 )
 
 // headStart is how long a URL is tried alone before the member's next one is tried, too.
@@ -20,7 +20,7 @@ func (r *Roster) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	if len(urls) == 1 {
 		return r.cfg.Dial(ctx, urls[0])
 	}
-	return bridge.FirstConn(ctx, len(urls), headStart, func(ctx context.Context, i int) (net.Conn, error) { return r.cfg.Dial(ctx, urls[i]) })
+	return wait.First(ctx, len(urls), headStart, func(ctx context.Context, i int) (net.Conn, error) { return r.cfg.Dial(ctx, urls[i]) })
 }
 
 func (r *Roster) dialer(addr string) func(context.Context, string) (net.Conn, error) {

@@ -9,7 +9,8 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/etcd/internal/endpoint"
-	"github.com/replkv/replkv/internal/bridge"
+	"github.com/replkv/replkv/internal/base/quote"
+	"github.com/replkv/replkv/internal/base/secret"
 )
 
 // Join returns the ID and the token with which a new member at urls joins the cluster of others. It
@@ -18,7 +19,7 @@ import (
 // An operator must have added the member. It gets its ID and the token from the cluster, because
 // etcdctl prints neither as a setting.
 func (r *Roster) Join(ctx context.Context, others []replkv.Member, urls endpoint.List, token string) (id, clusterToken string, err error) {
-	response, err := r.askAny(ctx, others, message{URLs: urls.Texts(), TokenHash: bridge.TokenHash(token)})
+	response, err := r.askAny(ctx, others, message{URLs: urls.Texts(), TokenHash: secret.TokenHash(token)})
 	if err != nil {
 		return "", "", err
 	}
@@ -27,7 +28,7 @@ func (r *Roster) Join(ctx context.Context, others []replkv.Member, urls endpoint
 	r.Entries.merge(response.Entries)
 	id = response.Entries.at(response.Members, urls)
 	etcdctl := "etcdctl" + response.endpoints(id)
-	add := fmt.Sprintf("%s member add --peer-urls %s -- %s", etcdctl, bridge.ShellWord(strings.Join(urls.Texts(), ",")), bridge.ShellWord(r.cfg.Name))
+	add := fmt.Sprintf("%s member add --peer-urls %s -- %s", etcdctl, quote.ShellWord(strings.Join(urls.Texts(), ",")), quote.ShellWord(r.cfg.Name))
 	switch {
 	case id == "":
 		return "", "", fmt.Errorf("the cluster has no member at %s, so you must add it first. With your credentials for etcdctl, run: %s", urls, add)
@@ -35,7 +36,7 @@ func (r *Roster) Join(ctx context.Context, others []replkv.Member, urls endpoint
 		return "", "", fmt.Errorf("the cluster already has member %s at %s, and another --initial-cluster-token: check --initial-cluster, "+
 			"or run, with your credentials for etcdctl: %s member remove %x && %s", id, urls, etcdctl, Number(id), add)
 	}
-	return id, bridge.TokenFor(response.TokenHash, token), nil
+	return id, secret.TokenFor(response.TokenHash, token), nil
 }
 
 // endpoints returns etcdctl's flag for the members in a response, except one. It begins with a
@@ -50,7 +51,7 @@ func (m *message) endpoints(except string) string {
 	if len(urls) == 0 {
 		return ""
 	}
-	return " --endpoints " + bridge.ShellWord(strings.Join(urls, ","))
+	return " --endpoints " + quote.ShellWord(strings.Join(urls, ","))
 }
 
 // welcome answers a member that wants to join. The response has the token's hash only if the
@@ -61,7 +62,7 @@ func (r *Roster) welcome(ctx context.Context, request message) (message, error) 
 	}
 	response := message{From: r.self.ID, Entries: r.copy(), Members: r.members()}
 	urls, _ := endpoint.ParseList(request.URLs) // invalid URLs belong to no member
-	if hash := bridge.TokenHash(r.self.Token); request.TokenHash == hash || response.Entries[response.Entries.at(response.Members, urls)].awaited() {
+	if hash := secret.TokenHash(r.self.Token); request.TokenHash == hash || response.Entries[response.Entries.at(response.Members, urls)].awaited() {
 		response.TokenHash = hash
 	}
 	return response, nil

@@ -14,7 +14,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/etcd/internal/endpoint"
-	"github.com/replkv/replkv/internal/bridge"
+	"github.com/replkv/replkv/internal/base/peerlist"
 )
 
 // The reasons for refusing a change, besides those of package replkv.
@@ -85,7 +85,7 @@ func (r *Roster) parse(texts []string) (endpoint.List, error) {
 	}
 	for _, u := range urls {
 		bare := u.Text == u.Scheme()+"://"+u.Target || (u.Unix && u.Text == u.Scheme()+":"+u.Target)
-		if !bare || len(u.Text) > mostURLBytes || bridge.CheckNewAddr(u.Addr(), u.Unix) != nil || r.cfg.Check(u) != nil {
+		if !bare || len(u.Text) > mostURLBytes || peerlist.CheckNewAddr(u.Addr(), u.Unix) != nil || r.cfg.Check(u) != nil {
 			return nil, ErrBadURLs
 		}
 	}

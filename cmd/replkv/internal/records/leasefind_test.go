@@ -82,7 +82,7 @@ func TestLeaseListEndsBesideWrites(t *testing.T) {
 		succeeds(t, err)
 		defer state.Close()
 		var seen kv.LeaseID
-		for l, err := range bridge.LeasesOf(state).EachLease(ctx) {
+		for l, err := range state.EachLease(ctx) {
 			if err != nil || (l.ID != seen+1 && l.ID != math.MaxInt64) {
 				t.Fatalf("after lease %d: %+v, %v", seen, l, err)
 			}
