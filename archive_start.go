@@ -12,6 +12,7 @@ import (
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/upkeep/timeline"
+	"github.com/replkv/replkv/store"
 )
 
 // This file lets the archive decide whether, and with which data, a store may start.
@@ -162,5 +163,27 @@ func (m archiveMember) Replaced(r timeline.Replacement) {
 			return
 		}
 		db.fatal(fmt.Errorf("%w; %w", r.Err, errStartAgain))
+	}
+}
+
+// archiveRefusal returns an error while this member must not serve calls as the leader, because a
+// restore may have replaced its cluster.
+func (db *DB) archiveRefusal() error {
+	if db.uploader == nil {
+		return nil
+	}
+	return db.uploader.Refusal()
+}
+
+// revived reports whether this member has restored a newly founded state by itself, from the newest
+// data of its cluster.
+func (db *DB) revived(founded store.State) bool {
+	return db.uploader != nil && db.uploader.Revived(founded)
+}
+
+// leaseChanged tells the archive, if there is one, that a lease has changed.
+func (db *DB) leaseChanged() {
+	if db.uploader != nil {
+		db.uploader.LeaseChanged()
 	}
 }

@@ -47,7 +47,7 @@ func TestForwardRefuses(t *testing.T) {
 		"cut short": one(session, set)[:20],
 		"too long":  make([]byte, 4<<20),
 	} {
-		if _, _, err := db.peers.Forward(t.Context(), transport.Identity{From: "b"}, raw); err == nil || OutcomeOf(err) != OutcomeNotDone {
+		if _, _, err := db.newHandler().Forward(t.Context(), transport.Identity{From: "b"}, raw); err == nil || OutcomeOf(err) != OutcomeNotDone {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -99,7 +99,7 @@ func TestChangeByUnknownMember(t *testing.T) {
 		t.Fatal(err)
 	}
 	req := &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_ADD_NONVOTER, Id: "x", Addr: "x:1"}
-	if _, err := db.peers.Change(t.Context(), transport.Identity{From: "x"}, req); !errors.Is(err, ErrMemberNotFound) {
+	if _, err := db.newHandler().Change(t.Context(), transport.Identity{From: "x"}, req); !errors.Is(err, ErrMemberNotFound) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -147,7 +147,7 @@ const (
 // fuzzPeer passes one request to the member, as the transport would. seq is the latest sequence
 // number in the session.
 func fuzzPeer(ctx context.Context, t *testing.T, db *DB, how byte, b []byte, seq *uint64) error {
-	h := &db.peers
+	h := db.newHandler()
 	incarnation, token := db.dir.Identity.Recorded().Incarnation, db.dir.Identity.Token()
 	b = bytes.ReplaceAll(b, fuzzIncarnation[:], incarnation[:])
 	n := 1 + int(how>>7)
@@ -296,7 +296,7 @@ func FuzzPeer(f *testing.F) {
 			goesOn() // after this, the member has announced itself
 			open := append(command.AppendBatchHeader(nil, command.NoSession, 0, 0, 1),
 				command.AppendOp(nil, &command.Op{Kind: command.OpenSession, Session: fuzzSession})...)
-			if err := fuzzForwarded(t.Context(), t, &db.peers, open); err != nil {
+			if err := fuzzForwarded(t.Context(), t, db.newHandler(), open); err != nil {
 				t.Fatal(err)
 			}
 			seq := uint64(0)

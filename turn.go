@@ -51,3 +51,9 @@ func (db *DB) whileLinesLast(ctx context.Context) (context.Context, context.Canc
 		cancel()
 	}
 }
+
+// txnApplied tells both kinds of lines of a transaction, so that the next Update in each can run.
+func (db *DB) txnApplied(txn *Txn, succeeded bool, member string, rev Revision) {
+	run := db.lines.Applied(txn, succeeded, rev)
+	db.turns.Applied(txn, succeeded, member, member == db.cfg.ID, run)
+}

@@ -282,8 +282,8 @@ func (a *applier) commit() error {
 			return err
 		}
 	}
-	if changed && a.s.opts.OnMembers != nil {
-		a.s.opts.OnMembers()
+	if changed && a.s.observer.Members != nil {
+		a.s.observer.Members()
 	}
 	return nil
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/internal/base/margin"
-	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/internal/index"
 )
@@ -37,17 +36,6 @@ type Options struct {
 	// error when that failure has ended. what is a constant text that describes the work. OnBackground must
 	// not block or call the store. The default logs each kind of failure once a minute.
 	OnBackground func(what string, err error)
-	// OnMembers is called after Apply has changed the members. It should arrange for this change to be
-	// made durable soon, and must not block.
-	OnMembers func()
-	// OnLease is called for each lease that Apply has changed or ended, before readers can see the
-	// change. The last argument is false if the lease has ended. OnLease must not block or call the
-	// store.
-	OnLease func(id kv.LeaseID, l Lease, there bool)
-	// OnTxn is called for each transaction that has been applied. member is the member that sent it,
-	// or "" for a remote client. rev is the revision after the transaction, which reads may not see yet.
-	// OnTxn must not block, and must call no method of the store except State.
-	OnTxn func(txn *kv.Txn, succeeded bool, member string, rev kv.Revision)
 
 	// Limits, if set, make the store keep to its quota and to the disk's reserve of free space.
 	Limits *margin.Limits

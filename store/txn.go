@@ -103,12 +103,12 @@ func (a *applier) txn(op *command.Op) (command.OpResult, error) {
 		}
 		return command.OpResult{}, err
 	}
-	if a.s.opts.OnTxn != nil {
+	if a.s.observer.Txn != nil {
 		rev := a.st.Revision
 		if t.sub > 0 {
 			rev++
 		}
-		a.s.opts.OnTxn(op.Txn, res.Succeeded, a.member, rev)
+		a.s.observer.Txn(op.Txn, res.Succeeded, a.member, rev)
 	}
 	out := command.OpResult{Status: command.OK, Response: response}
 	if t.sub == 0 {

@@ -19,7 +19,7 @@ import (
 func TestAnswerIsChecked(t *testing.T) {
 	bubble(t, func(t *testing.T, n *memnet.Network) {
 		wiped := false
-		a := start(t, n, "a", func(c *Config) {
+		a := start(t, n, "a", func(c *setup) {
 			c.CheckPeer = func(id Identity) error {
 				if wiped && id.From == "b" {
 					return fmt.Errorf("%w: of %s", kv.ErrStaleIdentity, id.From)
@@ -74,7 +74,7 @@ func TestVotesAreChecked(t *testing.T) {
 	bubble(t, func(t *testing.T, n *memnet.Network) {
 		a := start(t, n, "a")
 		var asked []uint64
-		b := start(t, n, "b", func(c *Config) {
+		b := start(t, n, "b", func(c *setup) {
 			c.CheckVote = func(last uint64) error {
 				asked = append(asked, last)
 				if last == 1 {
@@ -109,9 +109,9 @@ func TestVotesAreChecked(t *testing.T) {
 // there, even if the caller belongs to another cluster or to none.
 func TestHelloAndJoin(t *testing.T) {
 	bubble(t, func(t *testing.T, n *memnet.Network) {
-		a := start(t, n, "a", func(c *Config) { c.Cluster = [16]byte{} })
+		a := start(t, n, "a", func(c *setup) { c.Cluster = [16]byte{} })
 		var from Identity
-		b := start(t, n, "b", func(c *Config) {
+		b := start(t, n, "b", func(c *setup) {
 			c.Handler = handler{join: func(_ context.Context, id Identity, m *peerpb.JoinRequest) (*peerpb.JoinResponse, error) {
 				from = id
 				return &peerpb.JoinResponse{Cluster: []byte("c"), Index: 7}, nil

@@ -156,7 +156,7 @@ func TestGracefulStopEndsWithoutClose(t *testing.T) {
 	bubble(t, func(t *testing.T, n *memnet.Network) {
 		a := start(t, n, "a")
 		l, _ := n.Listen("b:1")
-		b, _ := New(testConfig("b", "b:1"))
+		b, _ := attached(testConfig("b", "b:1"))
 		srv := grpc.NewServer()
 		b.Register(srv)
 		go srv.Serve(l)
@@ -205,9 +205,9 @@ func appendHeartbeat(from string) *raft.AppendEntriesRequest {
 
 func TestBacklogDelaysOnlyEntries(t *testing.T) {
 	bubble(t, func(t *testing.T, n *memnet.Network) {
-		var unapplied atomic.Int64
-		unapplied.Store(UnappliedLimit + 1)
-		a, b := start(t, n, "a"), start(t, n, "b", func(c *Config) { c.Unapplied = unapplied.Load })
+		var overloaded atomic.Bool
+		overloaded.Store(true)
+		a, b := start(t, n, "a"), start(t, n, "b", func(c *setup) { c.Overloaded = overloaded.Load })
 		consume(t, b, echo)
 		if err := a.AppendEntries("b", "b:1", appendHeartbeat("a"), &raft.AppendEntriesResponse{}); err != nil {
 			t.Fatal(err)
@@ -220,7 +220,7 @@ func TestBacklogDelaysOnlyEntries(t *testing.T) {
 				t.Fatalf("got %v", err)
 			}
 		})
-		time.AfterFunc(time.Second, func() { unapplied.Store(0) })
+		time.AfterFunc(time.Second, func() { overloaded.Store(false) })
 		within(t, time.Second+holdBackPoll, func() {
 			if err := send(); err != nil {
 				t.Fatal(err)
@@ -232,7 +232,7 @@ func TestBacklogDelaysOnlyEntries(t *testing.T) {
 func TestPacedResponses(t *testing.T) {
 	bubble(t, func(t *testing.T, n *memnet.Network) {
 		const pause = 300 * time.Millisecond
-		a, b := start(t, n, "a"), start(t, n, "b", func(c *Config) { c.Pace = func(time.Duration) time.Duration { return pause } })
+		a, b := start(t, n, "a"), start(t, n, "b", func(c *setup) { c.Pace = func(time.Duration) time.Duration { return pause } })
 		consume(t, b, echo)
 		took := func(req *raft.AppendEntriesRequest) time.Duration {
 			began := time.Now()

@@ -21,7 +21,7 @@ func BenchmarkAppendEntries(b *testing.B) {
 		return l
 	}
 	serve := func(l net.Listener, id string) *Transport {
-		tr, err := New(testConfig(id, l.Addr().String()))
+		tr, err := attached(testConfig(id, l.Addr().String()))
 		if err != nil {
 			b.Fatal(err)
 		}

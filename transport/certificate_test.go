@@ -13,27 +13,27 @@ import (
 func TestOwnVerification(t *testing.T) {
 	ours, clients := newAuthority(t), newAuthority(t)
 	for name, c := range map[string]struct {
-		change func(a, b *Config, served *tls.Config)
+		change func(a, b *setup, served *tls.Config)
 		ok     bool
 	}{
-		"right": {func(a, b *Config, _ *tls.Config) {}, true},
-		"no authorities, and the caller is a client": {func(a, b *Config, _ *tls.Config) {
+		"right": {func(a, b *setup, _ *tls.Config) {}, true},
+		"no authorities, and the caller is a client": {func(a, b *setup, _ *tls.Config) {
 			a.TLS.Certificates = clients.member(t, "a").Certificates
 			b.TLS.RootCAs, b.TLS.ClientCAs = nil, nil
 		}, false},
-		"CAs returns nil, and the caller is a client": {func(a, b *Config, _ *tls.Config) {
+		"CAs returns nil, and the caller is a client": {func(a, b *setup, _ *tls.Config) {
 			a.TLS.Certificates = clients.member(t, "a").Certificates
 			b.CAs = func() *x509.CertPool { return nil }
 		}, false},
-		"InsecureSkipVerify": {func(a, b *Config, _ *tls.Config) { a.TLS.InsecureSkipVerify = true }, true},
-		"InsecureSkipVerify, and the server is a client": {func(a, b *Config, served *tls.Config) {
+		"InsecureSkipVerify": {func(a, b *setup, _ *tls.Config) { a.TLS.InsecureSkipVerify = true }, true},
+		"InsecureSkipVerify, and the server is a client": {func(a, b *setup, served *tls.Config) {
 			a.TLS.InsecureSkipVerify = true
 			served.Certificates = clients.member(t, "b").Certificates
 		}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := memnet.New()
-			config := func(id string) Config {
+			config := func(id string) setup {
 				cfg := testConfig(id, id+":1")
 				cfg.Insecure = false
 				cfg.TLS = ours.member(t, id)
@@ -46,7 +46,7 @@ func TestOwnVerification(t *testing.T) {
 			served := ours.member(t, "b")
 			c.change(&acfg, &bcfg, served)
 			startTLS(t, n, bcfg, served, clients)
-			a, err := New(acfg)
+			a, err := attached(acfg)
 			if err != nil {
 				t.Fatal(err)
 			}

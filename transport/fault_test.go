@@ -63,7 +63,7 @@ func calls(a *Transport) map[string]struct {
 }
 
 // blocked sets a Handler whose methods do not return until their ctx is done.
-func blocked(c *Config) {
+func blocked(c *setup) {
 	c.Handler = handler{
 		confirm:   func(ctx context.Context, _ uint64) (uint64, bool, error) { <-ctx.Done(); return 0, false, ctx.Err() },
 		readIndex: func(ctx context.Context, _ uint64) (uint64, uint64, error) { <-ctx.Done(); return 0, 0, ctx.Err() },
@@ -250,7 +250,7 @@ func TestAbandonedRPCDropped(t *testing.T) {
 func TestPeerChangesAddress(t *testing.T) {
 	bubble(t, func(t *testing.T, n *memnet.Network) {
 		addr := "b:1"
-		a := start(t, n, "a", func(c *Config) { c.Resolve = func(string) (string, bool) { return addr, true } })
+		a := start(t, n, "a", func(c *setup) { c.Resolve = func(string) (string, bool) { return addr, true } })
 		consume(t, start(t, n, "b"), echo)
 		l, _ := n.Listen("elsewhere:1")
 		cfg := testConfig("b", "elsewhere:1")

@@ -148,7 +148,7 @@ func FuzzIdentity(f *testing.F) {
 	f.Add("2;00000000000000000000000000000000;0;a;a:1;00000000000000000000000000000000;0;")
 	f.Fuzz(func(t *testing.T, value string) {
 		id, err := decodeIdentity(value)
-		parsed, _ := New(testConfig("b", "b:1"))
+		parsed, _ := attached(testConfig("b", "b:1"))
 		md := metadata.Pairs(keyIdentity, value, keyTo, "b")
 		for range 2 { // the second time, it comes from the cache
 			got, present, parseErr := parsed.parseIdentity(md)
@@ -256,7 +256,7 @@ func FuzzSnapshot(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, how uint8, in []byte) {
 		synctest.Test(t, func(t *testing.T) {
-			tr, err := New(testConfig("b", "b:1"))
+			tr, err := attached(testConfig("b", "b:1"))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -24,12 +24,19 @@ func bubble(t *testing.T, f func(t *testing.T, n *memnet.Network)) {
 }
 
 // testConfig returns the configuration for a member of the test cluster.
-func testConfig(id, addr string) Config {
-	return Config{ID: id, Addr: addr, Cluster: [16]byte{'c'}, Incarnation: [16]byte{id[0]}, Starts: []Start{{Number: 1, Boot: 1}}, Insecure: true}
+func testConfig(id, addr string) setup {
+	return newSetup(Config{
+		ID:          id,
+		Addr:        addr,
+		Cluster:     [16]byte{'c'},
+		Incarnation: [16]byte{id[0]},
+		Starts:      []Start{{Number: 1, Boot: 1}},
+		Insecure:    true,
+	})
 }
 
 // start starts the member with this ID at address id:1, on a plain gRPC server.
-func start(t *testing.T, n *memnet.Network, id string, change ...func(*Config)) *Transport {
+func start(t *testing.T, n *memnet.Network, id string, change ...func(*setup)) *Transport {
 	t.Helper()
 	l, err := n.Listen(id + ":1")
 	if err != nil {
@@ -40,12 +47,12 @@ func start(t *testing.T, n *memnet.Network, id string, change ...func(*Config)) 
 	return startOn(t, l, cfg, change...)
 }
 
-func startOn(t *testing.T, l net.Listener, cfg Config, change ...func(*Config)) *Transport {
+func startOn(t *testing.T, l net.Listener, cfg setup, change ...func(*setup)) *Transport {
 	t.Helper()
 	for _, c := range change {
 		c(&cfg)
 	}
-	tr, err := New(cfg)
+	tr, err := attached(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}

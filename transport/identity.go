@@ -199,10 +199,7 @@ func (t *Transport) checkIdentity(id Identity) error {
 	case id.To != t.cfg.ID:
 		return refuse(fmt.Errorf("%w: %s tried to reach %s, but this is %s", kv.ErrWrongCluster, id.From, id.To, t.cfg.ID))
 	}
-	if t.cfg.CheckPeer == nil {
-		return nil
-	}
-	err := t.cfg.CheckPeer(id)
+	err := t.member.Roster.CheckPeer(id)
 	if err == nil {
 		return nil
 	}

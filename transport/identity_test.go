@@ -37,19 +37,19 @@ func TestIdentityIsChecked(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name   string
-		change func(*Config) // changes the caller's configuration
-		id     string        // the member that the caller intends to reach
+		change func(*setup) // changes the caller's configuration
+		id     string       // the member that the caller intends to reach
 		want   codes.Code
 	}{
-		{"right", func(*Config) {}, "b", codes.OK},
-		{"cluster", func(c *Config) { c.Cluster[3]++ }, "b", codes.FailedPrecondition},
-		{"group", func(c *Config) { c.Group = 1 }, "b", codes.FailedPrecondition},
-		{"addressee", func(*Config) {}, "c", codes.FailedPrecondition},
-		{"state", func(c *Config) { c.Starts = []Start{{Number: 1, Boot: 1}, {Number: 99, Boot: 7}} }, "b", codes.PermissionDenied},
+		{"right", func(*setup) {}, "b", codes.OK},
+		{"cluster", func(c *setup) { c.Cluster[3]++ }, "b", codes.FailedPrecondition},
+		{"group", func(c *setup) { c.Group = 1 }, "b", codes.FailedPrecondition},
+		{"addressee", func(*setup) {}, "c", codes.FailedPrecondition},
+		{"state", func(c *setup) { c.Starts = []Start{{Number: 1, Boot: 1}, {Number: 99, Boot: 7}} }, "b", codes.PermissionDenied},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, n *memnet.Network) {
-				a, b := start(t, n, "a", c.change), start(t, n, "b", withHandler, func(c *Config) { c.CheckPeer = check })
+				a, b := start(t, n, "a", c.change), start(t, n, "b", withHandler, func(c *setup) { c.CheckPeer = check })
 				consume(t, b, echo)
 				for _, call := range []func() error{
 					func() error {
@@ -103,7 +103,7 @@ func TestMissingOrTornIdentity(t *testing.T) {
 		}
 		cfg := testConfig("b", "b:1")
 		cfg.Insecure, cfg.TLS = false, &tls.Config{}
-		closed, err := New(cfg)
+		closed, err := attached(cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -115,7 +115,7 @@ func TestMissingOrTornIdentity(t *testing.T) {
 
 func TestUpdateIdentity(t *testing.T) {
 	bubble(t, func(t *testing.T, n *memnet.Network) {
-		a, b := start(t, n, "a", func(c *Config) { c.Cluster = [16]byte{} }), start(t, n, "b", withHandler)
+		a, b := start(t, n, "a", func(c *setup) { c.Cluster = [16]byte{} }), start(t, n, "b", withHandler)
 		if _, _, err := a.Confirm(t.Context(), "b", "b:1", 1); !errors.Is(err, kv.ErrNoLeader) {
 			t.Fatal(err)
 		}
@@ -149,7 +149,7 @@ func (a *authority) issue(t *testing.T, id string, usage ...x509.ExtKeyUsage) *t
 
 // startTLS starts a member whose server also accepts certificates from a second authority, which
 // issues them to the application's own clients.
-func startTLS(t *testing.T, n *memnet.Network, cfg Config, served *tls.Config, also *authority) *Transport {
+func startTLS(t *testing.T, n *memnet.Network, cfg setup, served *tls.Config, also *authority) *Transport {
 	t.Helper()
 	l, err := n.Listen(cfg.Addr)
 	if err != nil {
@@ -159,7 +159,7 @@ func startTLS(t *testing.T, n *memnet.Network, cfg Config, served *tls.Config, a
 	served.ClientAuth = tls.VerifyClientCertIfGiven
 	served.ClientCAs = served.ClientCAs.Clone()
 	served.ClientCAs.AddCert(also.cert.Leaf)
-	tr, err := New(cfg)
+	tr, err := attached(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -206,7 +206,7 @@ func TestCertificates(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			n := memnet.New()
-			config := func(id string, tc *tls.Config) Config {
+			config := func(id string, tc *tls.Config) setup {
 				cfg := testConfig(id, id+":1")
 				cfg.Insecure, cfg.TLS, cfg.PeerID, cfg.Dial = false, tc, c.peerID, n.Dialer(id)
 				return cfg
@@ -215,7 +215,7 @@ func TestCertificates(t *testing.T) {
 			withHandler(&bcfg)
 			b := startTLS(t, n, bcfg, c.served, theirs)
 			consume(t, b, echo)
-			a, err := New(config("a", c.caller))
+			a, err := attached(config("a", c.caller))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -242,7 +242,7 @@ func TestAuthorityIsReplaced(t *testing.T) {
 		var issuer atomic.Pointer[authority]
 		issuer.Store(old)
 		var dials atomic.Int32
-		config := func(id string) Config {
+		config := func(id string) setup {
 			cfg := testConfig(id, id+":1")
 			withHandler(&cfg)
 			cfg.Insecure, cfg.CAs = false, trusted.Load
@@ -258,7 +258,7 @@ func TestAuthorityIsReplaced(t *testing.T) {
 		served := next.member(t, "b")
 		b := startTLS(t, n, config("b"), served, old)
 		consume(t, b, echo)
-		a, err := New(config("a"))
+		a, err := attached(config("a"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -297,7 +297,7 @@ func TestAuthorityIsReplaced(t *testing.T) {
 // it.
 func TestValidAddr(t *testing.T) {
 	bubble(t, func(t *testing.T, n *memnet.Network) {
-		a := start(t, n, "a", func(c *Config) { c.Handler = handler{} })
+		a := start(t, n, "a", func(c *setup) { c.Handler = handler{} })
 		for _, c := range []string{" ", "~", "[", "=", ",", ";", "\t", "\n", "\x00", "\x7f", "\xff", "ö"} {
 			host := "b" + c + "x"
 			addr, told := host+":1", ""

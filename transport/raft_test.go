@@ -39,7 +39,7 @@ type node struct {
 
 func startRaft(t *testing.T, n *memnet.Network, id string, boot *raft.Configuration) node {
 	t.Helper()
-	tr := start(t, n, id, func(c *Config) { c.Voter = func() string { return "b" } })
+	tr := start(t, n, id, func(c *setup) { c.Voter = func() string { return "b" } })
 	cfg := raft.DefaultConfig()
 	cfg.LocalID = raft.ServerID(id)
 	cfg.Logger = hclog.NewNullLogger()

@@ -90,29 +90,23 @@ var errNoIdentity = status.Error(codes.PermissionDenied, "the peer sent no ident
 
 func (s peerServer) Compare(ctx context.Context, m *peerpb.CompareRequest) (resp *peerpb.CompareResponse, err error) {
 	err = s.handle(ctx, func(ctx context.Context, _ Handler, from Identity) error {
-		switch {
-		case s.t.cfg.Compare == nil:
-			_, err = s.UnimplementedPeerServer.Compare(ctx, m)
-		case from.From == "":
-			err = errNoIdentity
-		default:
-			resp, err = s.t.cfg.Compare(ctx, from, m)
+		if from.From == "" {
+			return errNoIdentity
 		}
-		return err
+		resp = s.t.member.Checker.Serve(ctx, from.From, m)
+		s.t.member.Roster.Annotate(from.From, m, resp)
+		return nil
 	})
 	return resp, err
 }
 
 func (s peerServer) FetchState(m *peerpb.FetchStateRequest, rpc grpc.ServerStreamingServer[peerpb.FetchStateResponse]) error {
 	return s.handle(rpc.Context(), func(ctx context.Context, _ Handler, from Identity) error {
-		switch {
-		case s.t.cfg.SendState == nil:
-			return s.UnimplementedPeerServer.FetchState(m, rpc)
-		case from.From == "":
+		if from.From == "" {
 			return errNoIdentity
 		}
 		err := wait.UnlessStalled(ctx, 2*s.t.cfg.Timeouts.SnapshotStall, errStalled, func(ctx context.Context, sent func()) error {
-			return s.t.cfg.SendState(ctx, from, m.GetIndex(), &stateWriter{rpc, sent})
+			return s.t.member.Checker.SendState(ctx, from.From, m.GetIndex(), &stateWriter{rpc, sent})
 		})
 		if err != nil && ctx.Err() != nil {
 			return s.t.ended(ctx)

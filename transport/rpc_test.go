@@ -41,7 +41,7 @@ func TestEveryRPC(t *testing.T) {
 	})
 }
 
-func withHandler(c *Config) {
+func withHandler(c *setup) {
 	c.Handler = handler{
 		confirm:   func(_ context.Context, term uint64) (uint64, bool, error) { return term + 1, true, nil },
 		readIndex: func(_ context.Context, confirmed uint64) (uint64, uint64, error) { return 7, confirmed, nil },
@@ -185,7 +185,7 @@ func TestRaftErrorCodes(t *testing.T) {
 }
 
 func TestRegisterTwice(t *testing.T) {
-	tr, err := New(testConfig("a", "a:1"))
+	tr, err := attached(testConfig("a", "a:1"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -210,12 +210,12 @@ func TestRegisterTwice(t *testing.T) {
 }
 
 func TestInvalidConfig(t *testing.T) {
-	for _, change := range []func(*Config){
-		func(c *Config) { c.ID = "" }, func(c *Config) { c.Addr = "" }, func(c *Config) { c.Insecure = false },
+	for _, change := range []func(*setup){
+		func(c *setup) { c.ID = "" }, func(c *setup) { c.Addr = "" }, func(c *setup) { c.Insecure = false },
 	} {
 		cfg := testConfig("a", "a:1")
 		change(&cfg)
-		if _, err := New(cfg); !errors.Is(err, kv.ErrInvalidConfig) {
+		if _, err := attached(cfg); !errors.Is(err, kv.ErrInvalidConfig) {
 			t.Errorf("got %v", err)
 		}
 	}
@@ -226,7 +226,7 @@ func TestInvalidConfig(t *testing.T) {
 func TestChangeTimeout(t *testing.T) {
 	bubble(t, func(t *testing.T, n *memnet.Network) {
 		a := start(t, n, "a")
-		start(t, n, "b", func(c *Config) {
+		start(t, n, "b", func(c *setup) {
 			c.Handler = handler{change: func(ctx context.Context, _ *peerpb.ChangeRequest) (*peerpb.ChangeResponse, error) {
 				<-ctx.Done()
 				return nil, ctx.Err()

@@ -53,10 +53,7 @@ func (s raftServer) InstallSnapshot(rpc pb.RaftTransport_InstallSnapshotServer) 
 	}
 	r := &snapshotReader{
 		begin: func() {
-			if s.t.cfg.Term == nil {
-				return
-			}
-			if term, _ := s.t.cfg.Term(); term == cmd.Term { // raft also reads snapshots that it refuses
+			if term, _ := s.t.member.Node.Term(); term == cmd.Term { // raft also reads snapshots that it refuses
 				s.t.installing.Store(&installation{ctx, id.From, cmd.Term})
 			}
 		},

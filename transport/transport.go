@@ -17,8 +17,9 @@ import (
 // Transport implements raft.Transport over gRPC. Create it with New, register it on a gRPC server,
 // pass it to raft.NewRaft, and finally call Close. It is safe for concurrent use.
 type Transport struct {
-	cfg  Config
-	busy *busy.Meter // may be nil
+	cfg    Config
+	member Member
+	busy   *busy.Meter // may be nil
 
 	// self is sent with every RPC and with most responses. It is only replaced while mu is held.
 	self     atomic.Pointer[self]
@@ -63,7 +64,12 @@ func New(cfg Config) (*Transport, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &Transport{cfg: cfg, busy: cfg.Busy, rpcs: make(chan raft.RPC)}
+	t := &Transport{
+		cfg:    cfg,
+		member: unattached(),
+		busy:   cfg.Busy,
+		rpcs:   make(chan raft.RPC),
+	}
 	t.ctx, t.stop = context.WithCancelCause(context.Background())
 	t.vacancy = vacancyPeers{t: t, lost: make(chan struct{}, 1)}
 	t.senders = wait.NewPool(t.ctx)

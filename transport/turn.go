@@ -37,11 +37,7 @@ func (t *Transport) ForwardTurn(ctx context.Context, id, addr string, req *peerp
 func (s peerServer) Turn(ctx context.Context, m *peerpb.TurnRequest) (*peerpb.TurnResponse, error) {
 	var rev kv.Revision
 	err := s.handle(ctx, func(ctx context.Context, _ Handler, _ Identity) error {
-		await := s.t.cfg.AwaitTurn
-		if await == nil {
-			return errors.ErrUnsupported
-		}
-		rev = await(ctx, m)
+		rev = s.t.member.AwaitTurn(ctx, m)
 		return nil
 	})
 	return &peerpb.TurnResponse{Revision: int64(rev)}, err

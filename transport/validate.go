@@ -79,10 +79,7 @@ func (t *Transport) credible(term, index uint64) error {
 	if index > maxIndex {
 		return invalid("log index %d is too high", index)
 	}
-	current, led := uint64(0), false
-	if t.cfg.Term != nil {
-		current, led = t.cfg.Term()
-	}
+	current, led := t.member.Node.Term()
 	if term <= current {
 		return nil
 	}
@@ -92,12 +89,9 @@ func (t *Transport) credible(term, index uint64) error {
 	return nil
 }
 
-// follows calls Config.CheckLeader and returns any error as a gRPC status.
+// follows calls Node.CheckLeader and returns any error as a gRPC status.
 func (t *Transport) follows(term uint64) error {
-	if t.cfg.CheckLeader == nil {
-		return nil
-	}
-	if err := t.cfg.CheckLeader(term); err != nil {
+	if err := t.member.Node.CheckLeader(term); err != nil {
 		return status.Error(codes.FailedPrecondition, err.Error())
 	}
 	return nil
@@ -111,7 +105,7 @@ type leaderChecker interface {
 
 // consistent calls a method of the Handler if that is a leaderChecker, and returns any error as a gRPC status.
 func consistent[Req any](ctx context.Context, t *Transport, check func(leaderChecker, context.Context, Req) error, req Req) error {
-	if c, ok := t.cfg.Handler.(leaderChecker); ok {
+	if c, ok := t.member.Handler.(leaderChecker); ok {
 		if err := check(c, ctx, req); errors.Is(err, kv.ErrQuota) { // the leader waits for room, and does not take the member for dead
 			return wireerr.ToStatus(err)
 		} else if err != nil {
@@ -125,11 +119,11 @@ func consistent[Req any](ctx context.Context, t *Transport, check func(leaderChe
 //
 // raft refuses candidates that are not voters in this member's configuration, but that
 // configuration may lack the latest change. If that change made the candidate a voter, and no other
-// member's log is as long, nobody could be elected without asVoter. Config.CastVote receives the
+// member's log is as long, nobody could be elected without asVoter. Node.CastVote receives the
 // real ID.
 func (t *Transport) asVoter(h *raft.RPCHeader) {
-	if t.cfg.Voter != nil {
-		h.ID = []byte(t.cfg.Voter())
+	if id := t.member.Node.Voter(); id != "" {
+		h.ID = []byte(id)
 	}
 }
 
@@ -155,10 +149,8 @@ func (t *Transport) validPreVote(id Identity, m *pb.RequestPreVoteRequest) (*raf
 	if m.GetLastLogTerm() > m.GetTerm() {
 		return nil, invalid("the last entry has term %d, which is higher than the candidate's term %d", m.GetLastLogTerm(), m.GetTerm())
 	}
-	if t.cfg.CheckCandidate != nil {
-		if err := t.cfg.CheckCandidate(id.From); err != nil {
-			return nil, status.Error(codes.FailedPrecondition, err.Error())
-		}
+	if err := t.member.Node.CheckCandidate(id.From); err != nil {
+		return nil, status.Error(codes.FailedPrecondition, err.Error())
 	}
 	r := decodePreVoteRequest(m)
 	t.asVoter(&r.RPCHeader)

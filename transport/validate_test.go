@@ -147,9 +147,9 @@ func FuzzAppend(f *testing.F) {
 // would store that term.
 func TestAbsurdAnswers(t *testing.T) {
 	bubble(t, func(t *testing.T, n *memnet.Network) {
-		a := start(t, n, "a", func(c *Config) { c.Term = func() (uint64, bool) { return 2, true } })
+		a := start(t, n, "a", func(c *setup) { c.Term = func() (uint64, bool) { return 2, true } })
 		var term uint64
-		b := start(t, n, "b", func(c *Config) {
+		b := start(t, n, "b", func(c *setup) {
 			c.Handler = handler{
 				confirm:   func(context.Context, uint64) (uint64, bool, error) { return term, true, nil },
 				readIndex: func(context.Context, uint64) (uint64, uint64, error) { return 1, term, nil },

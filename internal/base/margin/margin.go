@@ -45,15 +45,3 @@ type Limits struct {
 // refused or delayed, so all other writers count it as written. Its flushes have been measured at
 // about four times the size of long keys.
 func Promised(keys, keyBytes uint64) int64 { return int64(64*keys + 5*keyBytes) }
-
-// Exchange is how members tell each other how many bytes of deletions their disks have room for.
-// 0 means that there is plenty of room. The methods must not
-// block.
-type Exchange interface {
-	// OwnRoom is sent with each request for a read index, and the leader passes it to HearOwnRoom.
-	OwnRoom() uint64
-	HearOwnRoom(id string, room uint64)
-	// LeastRoom is sent with the leader's answers, and their receiver passes it to HearLeastRoom.
-	LeastRoom() uint64
-	HearLeastRoom(room uint64)
-}

@@ -237,7 +237,7 @@ func (g *goneWatch) will() vacancy.Will {
 	if g.node.Raft().State() == raft.Leader {
 		return vacancy.Leads
 	}
-	return g.node.cfg.Will()
+	return g.node.voter.Will()
 }
 
 // prepare opens the connection to a member that may soon be this one's leader or follower. Its

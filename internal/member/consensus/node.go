@@ -46,13 +46,8 @@ type Config struct {
 	// Revived reports whether the time since the end of a restored state counts like any other downtime. It may be nil.
 	Revived func(founded store.State) bool
 
-	// Vacancy lets the node replace a leader at once when its process has ended. It needs Will. Both may be nil.
+	// Vacancy lets the node replace a leader at once when its process has ended. It may be nil.
 	Vacancy vacancy.Peers
-	Will    func() vacancy.Will
-	// CheckWrite returns an error while this leader must refuse the writes of callers. It may be nil.
-	CheckWrite func() error
-	// Stopping reports whether the member is shutting down. Only the log uses it, and it may be nil.
-	Stopping func() bool
 
 	// Ctx is canceled when the member stops. Calls made after that return its cause.
 	Ctx context.Context
@@ -120,7 +115,6 @@ func New(cfg Config) *Node {
 		cfg.Busy = busy.NewMeter(0, 0, nil)
 	}
 	n := &Node{cfg: cfg, down: make(chan struct{}), counting: wait.NewLock()}
-	n.seal.check = cfg.CheckWrite
 	n.leader = newLeaderWatch(n)
 	n.entries = newEntryQueue(n)
 	n.reads = newReads(n)
@@ -142,6 +136,7 @@ func New(cfg Config) *Node {
 // Start starts raft. It receives the parts that need the Node themselves.
 func (n *Node) Start(m Machine, v Voter, o Observer) error {
 	n.machine, n.voter, n.observer = m, v, o
+	n.seal.check = v.CheckMajority
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(n.cfg.ID)
 	usual := n.timing().Usual()
@@ -162,7 +157,7 @@ func (n *Node) Start(m Machine, v Voter, o Observer) error {
 	c.SnapshotInterval = 24 * time.Hour              // how often raft checks SnapshotThreshold
 	c.TrailingLogs = cmp.Or(n.cfg.TrailingLogs, 128) // the guard keeps more if these take up less than TrailingLogBytes
 	c.NoLegacyTelemetry = true
-	c.Logger = raftLogger{log: n.cfg.Logger, stopping: n.cfg.Stopping}
+	c.Logger = raftLogger{log: n.cfg.Logger, stopping: v.Stopping}
 	return n.cfg.Log.Start(func() error {
 		if err := n.ballot.load(); err != nil {
 			return err

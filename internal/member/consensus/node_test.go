@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/bridge/vacancy"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/internal/member/condition"
@@ -109,6 +110,9 @@ func (bystander) CountsDowntime() bool                             { return true
 func (bystander) CountDowntime() error                             { return nil }
 func (bystander) Denies(func(condition.Grade) bool) error          { return nil }
 func (bystander) RecordDiverged(evidence string) error             { return errors.New(evidence) }
+func (bystander) Will() vacancy.Will                               { return vacancy.Reluctant }
+func (bystander) CheckMajority() error                             { return nil }
+func (bystander) Stopping() bool                                   { return false }
 func (bystander) MayVote() error                                   { return nil }
 func (bystander) FirstRevision(store.State, time.Time) kv.Revision { return 0 }
 func (bystander) Resigning(context.Context)                        {}
