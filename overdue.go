@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/remote"
+	"github.com/replkv/replkv/internal/base/hint"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/call"
 	"github.com/replkv/replkv/internal/member/condition"
@@ -71,7 +71,7 @@ func (db *DB) awaitExpiry(ctx context.Context) error {
 // answerInTime ends a remote call's wait for expired keys just before its deadline. The client
 // gives up at that deadline by itself, and would not learn the cause.
 func (db *DB) answerInTime(ctx context.Context) (_ context.Context, stop func()) {
-	if !remote.Is(ctx) {
+	if !hint.IsRemote(ctx) {
 		return ctx, func() {}
 	}
 	deadline, _ := ctx.Deadline()

@@ -3,7 +3,7 @@ package replkv
 import (
 	"slices"
 
-	"github.com/replkv/replkv/internal/base/lineage"
+	"github.com/replkv/replkv/internal/base/hint"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/store"
 )
@@ -11,7 +11,7 @@ import (
 // starts implements service.StartSource. The ID of a start is the lower half of its random number.
 type starts struct {
 	state *store.Store
-	own   lineage.Starts // without Members
+	own   hint.Starts // without Members
 }
 
 // startsOf must be called before raft starts, which appends to the log and lets the directory forget
@@ -19,7 +19,7 @@ type starts struct {
 func startsOf(dir *datadir.Dir) (starts, error) {
 	last, err := dir.Log.LastIndex()
 	present := dir.Identity.Present
-	own := lineage.Starts{
+	own := hint.Starts{
 		Present:   uint32(present.Boot),
 		Inherited: max(last, dir.State.State().Index),
 	}
@@ -33,7 +33,7 @@ func startsOf(dir *datadir.Dir) (starts, error) {
 
 func (s starts) Applied() uint64 { return s.state.State().Index }
 
-func (s starts) Starts() lineage.Starts {
+func (s starts) Starts() hint.Starts {
 	out := s.own
 	for _, m := range s.state.AllMembers() {
 		out.Members = append(out.Members, uint32(m.Start.Boot))

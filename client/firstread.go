@@ -7,7 +7,7 @@ import (
 	"net/http"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/readat"
+	"github.com/replkv/replkv/internal/base/hint"
 	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/kv"
 )
@@ -56,7 +56,7 @@ func (d *deferredSnapshot) fallBack(err error) {
 
 func (d *deferredSnapshot) Get(ctx context.Context, key string) (kv.Item, error) {
 	if d.undecided() {
-		if err := d.getFirst(ctx, readat.LoopOf(ctx).FirstBatch(key)); err != nil {
+		if err := d.getFirst(ctx, hint.LoopOf(ctx).FirstBatch(key)); err != nil {
 			d.fallBack(err)
 		}
 	}

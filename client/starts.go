@@ -2,12 +2,12 @@ package client
 
 import (
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/lineage"
+	"github.com/replkv/replkv/internal/base/hint"
 )
 
 // startsFromProto returns the zero value for nil.
-func startsFromProto(s *replkvv1.Starts) lineage.Starts {
-	return lineage.Starts{
+func startsFromProto(s *replkvv1.Starts) hint.Starts {
+	return hint.Starts{
 		Present:   s.GetPresent(),
 		Previous:  s.GetPrevious(),
 		Inherited: s.GetInheritedIndex(),

@@ -24,7 +24,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/replkv/replkv/concurrency"
-	"github.com/replkv/replkv/internal/base/readat"
+	"github.com/replkv/replkv/internal/base/hint"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -170,7 +170,7 @@ func traced[T any](ctx context.Context, s *Store, op string, keys kv.Range, fn f
 // Get implements kv.KV. Of the Gets that Find or Jobs makes for a batch of rows, only the first has
 // a span, and one that fails.
 func (s *Store) Get(ctx context.Context, key string, opts ...kv.GetOption) (kv.Item, error) {
-	if loop := readat.LoopOf(ctx); loop != nil && loop.IsLaterKey(key) {
+	if loop := hint.LoopOf(ctx); loop != nil && loop.IsLaterKey(key) {
 		item, err := s.store.Get(ctx, key, opts...)
 		if err != nil && !errors.Is(err, kv.ErrNotFound) {
 			_, c := s.begin(ctx, "Get", kv.Key(key))

@@ -6,7 +6,7 @@ import (
 	"iter"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/readat"
+	"github.com/replkv/replkv/internal/base/hint"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -60,7 +60,7 @@ func (q Queue[T]) Jobs(ctx context.Context, s State) iter.Seq2[Info[T], error] {
 			return
 		}
 		workers := map[string]string{}
-		var loop readat.Loop
+		var loop hint.Loop
 		inLoop := loop.Context(ctx)
 		for rows, err := range q.rowsAt(ctx, ranges, rev) {
 			loop.Expect(valueKeysOf(rows))

@@ -76,11 +76,11 @@ var importRules = []importRule{
 
 	{
 		why: "processes that do not embed the store also use kv, so it must not add dependencies",
-		in:  []string{"kv"}, only: []string{"std", "./kv", "./tuple", "./internal/base/capability", "./internal/base/hidden", "./internal/base/retry", "./internal/base/lineage", "./internal/base/opkind", "./internal/base/jsonvalue", "./internal/base/sealed", "./internal/base/walk", "./internal/base/readat"},
+		in:  []string{"kv"}, only: []string{"std", "./kv", "./tuple", "./internal/base/capability", "./internal/base/hidden", "./internal/base/retry", "./internal/base/hint", "./internal/base/opkind", "./internal/base/jsonvalue", "./internal/base/sealed", "./internal/base/walk", "./internal/base/hint"},
 	},
 	{
 		why: "kv imports these",
-		in:  []string{"tuple", "internal/base/capability", "internal/base/retry", "internal/base/lineage", "internal/base/opkind", "internal/base/jsonvalue", "internal/base/sealed", "internal/base/walk", "internal/base/readat"}, only: []string{"std", "./internal/base/sealed"},
+		in:  []string{"tuple", "internal/base/capability", "internal/base/retry", "internal/base/hint", "internal/base/opkind", "internal/base/jsonvalue", "internal/base/sealed", "internal/base/walk", "internal/base/hint"}, only: []string{"std", "./internal/base/sealed"},
 	},
 	{
 		why: "a process that only has a client may encrypt, too",
@@ -139,7 +139,7 @@ var importRules = []importRule{
 	},
 	{
 		why: "queues must work with the embedded store and with package client",
-		in:  []string{"queue"}, only: []string{"std", "./kv", "./concurrency", "./internal/base/capability", "./internal/base/retry", "./internal/base/walk", "./internal/base/keywalk", "./internal/base/sealed", "./internal/base/readat", "./internal/base/hidden", "./internal/base/wait"},
+		in:  []string{"queue"}, only: []string{"std", "./kv", "./concurrency", "./internal/base/capability", "./internal/base/retry", "./internal/base/walk", "./internal/base/keywalk", "./internal/base/sealed", "./internal/base/hint", "./internal/base/hidden", "./internal/base/wait"},
 	},
 	{
 		why: "the transport must not interpret what it sends",

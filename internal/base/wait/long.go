@@ -82,3 +82,6 @@ func OffloadLong[T any](ctx, limit context.Context, p *Pool, slots Slots, fn fun
 	}
 	return value, err
 }
+
+// Release gives back a slot from Take.
+func (s Slots) Release() { <-s }

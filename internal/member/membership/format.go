@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/remote"
+	"github.com/replkv/replkv/internal/base/hint"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/timeouts"
@@ -62,7 +62,7 @@ func (g *Group) CheckFormat() error {
 func (g *Group) AwaitFormat(ctx, limit context.Context) error {
 	for {
 		err := g.CheckFormat()
-		if err == nil || ctx.Err() != nil || limit.Err() != nil || (err != errNotRaised && remote.Is(ctx)) {
+		if err == nil || ctx.Err() != nil || limit.Err() != nil || (err != errNotRaised && hint.IsRemote(ctx)) {
 			return err
 		}
 		wait.Pause(ctx, g.raising.done.Done(), g.takes(timeouts.PollWaiting))

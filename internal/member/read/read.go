@@ -23,7 +23,7 @@ import (
 // Config configures a Reader.
 type Config struct {
 	ElectionTimeout time.Duration
-	RemoteReads     int // how many reads of remote clients may hold a remote.Slot while values are large
+	RemoteReads     int // how many reads of remote clients may hold a hint.Slot while values are large
 
 	Calls   *call.Calls
 	Dir     *datadir.Dir
@@ -168,7 +168,7 @@ func (r *Reader) Txn(ctx context.Context, t *kv.Txn) (kv.TxnResult, error) {
 	})
 }
 
-// fewKeys is how many keys a transaction may get while it holds a remote.Slot, for which Gets wait.
+// fewKeys is how many keys a transaction may get while it holds a hint.Slot, for which Gets wait.
 const fewKeys = 64
 
 // getsFewKeys reports whether a read-only transaction does nothing but get a few single keys.

@@ -4,12 +4,12 @@ import (
 	"context"
 	"sync/atomic"
 
-	"github.com/replkv/replkv/internal/base/remote"
+	"github.com/replkv/replkv/internal/base/hint"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 )
 
-// This file limits how many reads of remote clients load values of unknown size at a time. See remote.Slot.
+// This file limits how many reads of remote clients load values of unknown size at a time. See hint.Slot.
 
 const (
 	// smallValue is the size up to which a remote client gets a cached value without a slot.
@@ -31,7 +31,7 @@ func newRemoteSlots(n int) *remoteSlots {
 	return &remoteSlots{narrow: make(wait.Slots, n), wide: make(wait.Slots, wideFactor*n)}
 }
 
-func (s *remoteSlots) take(limit context.Context, slot *remote.Slot) error {
+func (s *remoteSlots) take(limit context.Context, slot *hint.Slot) error {
 	if s.streak.Load() >= smallStreak {
 		if err := slot.Take(limit, s.wide); err != nil || s.streak.Load() >= smallStreak {
 			return err
@@ -52,7 +52,7 @@ func (s *remoteSlots) note(largest int) {
 // valuesFromState is like FromState, for a read whose values may be large. largest returns the size of
 // the largest value in a result.
 func valuesFromState[T any](ctx context.Context, r *Reader, op string, largest func(T) int, read func() (T, error)) (T, error) {
-	slot := remote.SlotOf(ctx)
+	slot := hint.SlotOf(ctx)
 	if slot == nil {
 		return FromState(ctx, r, op, read, nil)
 	}

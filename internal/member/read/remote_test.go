@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/remote"
+	"github.com/replkv/replkv/internal/base/hint"
 )
 
 // free returns how many reads get a slot without waiting.
@@ -14,7 +14,7 @@ func free(t *testing.T, s *remoteSlots) (n int) {
 	limit, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	for ; ; n++ {
-		slot := remote.WithSlot(t.Context())
+		slot := hint.WithSlot(t.Context())
 		if s.take(limit, slot) != nil {
 			return n
 		}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"iter"
 
-	"github.com/replkv/replkv/internal/base/remote"
+	"github.com/replkv/replkv/internal/base/hint"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/internal/serve/netlimit"
@@ -41,7 +41,7 @@ func revisionOf[O kv.GetOption](opts []O) kv.Revision {
 }
 
 func (b withRoom) Get(ctx context.Context, key string, opts ...kv.GetOption) (kv.Item, error) {
-	slot := remote.WithSlot(ctx)
+	slot := hint.WithSlot(ctx)
 	defer slot.Release()
 	for reading := context.Context(slot); ; reading = ctx { // a second read has room, and so needs no slot
 		item, err := b.Backend.Get(reading, key, opts...)
@@ -69,7 +69,7 @@ func (b withRoom) Get(ctx context.Context, key string, opts ...kv.GetOption) (kv
 // values do not wait.
 func (b withRoom) ReadMany(ctx context.Context, keys []string, fn func(kv.Item, error) bool, opts ...kv.ReadOption) error {
 	answers := netlimit.AnswersOf(ctx, b.answers)
-	slot := remote.WithSlot(ctx)
+	slot := hint.WithSlot(ctx)
 	for reading := context.Context(slot); ; reading = ctx {
 		var size, need int
 		err := b.Backend.ReadMany(reading, keys, func(item kv.Item, err error) bool {
@@ -104,7 +104,7 @@ func (b withRoom) Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) i
 		return b.Backend.Scan(ctx, r, opts...)
 	}
 	return func(yield func(kv.Item, error) bool) {
-		rest := scanRest{keys: r, answers: answers, slot: remote.WithSlot(ctx)}
+		rest := scanRest{keys: r, answers: answers, slot: hint.WithSlot(ctx)}
 		for _, opt := range opts {
 			opt.ApplyScan(&rest.opts)
 		}
@@ -133,7 +133,7 @@ type scanRest struct {
 	keys    kv.Range
 	opts    kv.ScanOptions
 	answers netlimit.Answers
-	slot    *remote.Slot
+	slot    *hint.Slot
 	full    bool // whether it has reached its limit
 }
 
@@ -193,7 +193,7 @@ func (b withRoom) Write(ctx context.Context, batch *session.RemoteBatch) ([]sess
 	if !batch.Single() || w.Kind != command.Txn || !w.Txn.ReadOnly() {
 		return b.Backend.Write(ctx, batch)
 	}
-	slot := remote.WithSlot(ctx)
+	slot := hint.WithSlot(ctx)
 	defer slot.Release()
 	for reading := context.Context(slot); ; reading = ctx { // a second read has room, and so needs no slot
 		results, err := b.Backend.Write(reading, batch)

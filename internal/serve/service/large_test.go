@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/remote"
+	"github.com/replkv/replkv/internal/base/hint"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/session"
 )
@@ -18,7 +18,7 @@ type slotTaker struct {
 }
 
 func (b slotTaker) Write(ctx context.Context, _ *session.RemoteBatch) ([]session.RemoteResult, error) {
-	if slot := remote.SlotOf(ctx); slot != nil {
+	if slot := hint.SlotOf(ctx); slot != nil {
 		b.taken <- slot.Take(ctx, b.slots)
 	}
 	return make([]session.RemoteResult, 1), nil

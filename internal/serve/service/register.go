@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/replkv/replkv/internal/base/remote"
+	"github.com/replkv/replkv/internal/base/hint"
 )
 
 // register is like s.RegisterService, but marks all calls as remote. Unary methods refuse requests
@@ -18,7 +18,7 @@ func register(s grpc.ServiceRegistrar, desc grpc.ServiceDesc, impl any) {
 		next, name := desc.Methods[i].Handler, desc.Methods[i].MethodName
 		writes := !reads[name]
 		desc.Methods[i].Handler = func(srv any, ctx context.Context, decode func(any) error, in grpc.UnaryServerInterceptor) (any, error) {
-			return next(srv, remote.Mark(ctx), func(m any) error {
+			return next(srv, hint.MarkRemote(ctx), func(m any) error {
 				req := m.(proto.Message)
 				if err := decode(bounded{req}); err != nil || !writes {
 					return err
@@ -33,7 +33,7 @@ func register(s grpc.ServiceRegistrar, desc grpc.ServiceDesc, impl any) {
 	desc.Streams = slices.Clone(desc.Streams)
 	for i, d := range desc.Streams {
 		desc.Streams[i].Handler = func(srv any, stream grpc.ServerStream) error {
-			return d.Handler(srv, remoteStream{stream, remote.Mark(stream.Context())})
+			return d.Handler(srv, remoteStream{stream, hint.MarkRemote(stream.Context())})
 		}
 	}
 	s.RegisterService(&desc, impl)

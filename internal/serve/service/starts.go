@@ -6,16 +6,16 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/lineage"
+	"github.com/replkv/replkv/internal/base/hint"
 )
 
-// StartSource provides what clients need to notice an older copy of the store. See package lineage.
+// StartSource provides what clients need to notice an older copy of the store. See package hint.
 // Its methods are called concurrently.
 type StartSource interface {
 	// Applied returns the index of the newest log entry that the member has applied.
 	Applied() uint64
 	// Starts returns the starts that the member knows. They change only when an entry is applied.
-	Starts() lineage.Starts
+	Starts() hint.Starts
 }
 
 // startCache converts the starts once for each log entry, however many watches report them.
@@ -48,7 +48,7 @@ func (c *startCache) report(asked bool) startReport {
 	return r
 }
 
-func startsToProto(s lineage.Starts) *replkvv1.Starts {
+func startsToProto(s hint.Starts) *replkvv1.Starts {
 	return &replkvv1.Starts{
 		Present:        s.Present,
 		Previous:       s.Previous,

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/remote"
+	"github.com/replkv/replkv/internal/base/hint"
 	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/kv"
 )
@@ -40,7 +40,7 @@ func (s *kvServer) turn(ctx context.Context, req *replkvv1.TurnRequest) (*replkv
 		return res, nil
 	}
 	// The item saves a round trip, during which the key would be idle. Without it, the client reads the key itself.
-	slot := remote.WithSlot(ctx)
+	slot := hint.WithSlot(ctx)
 	defer slot.Release()
 	item, err := s.direct.Get(slot, k, kv.AtLeast(rev), kv.AtRevision(rev))
 	if err == nil && len(item.Value) <= maxTurnValueBytes {

@@ -9,7 +9,7 @@ import (
 	"strconv"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/remote"
+	"github.com/replkv/replkv/internal/base/hint"
 	"github.com/replkv/replkv/internal/serve/room"
 	"github.com/replkv/replkv/kv"
 )
@@ -21,7 +21,7 @@ func (c *call) get(req request) error {
 	defer hold.Release()
 	var item kv.Item
 	err := hold.Fill(c.ctx, func() (need int, err error) {
-		slot := remote.WithSlot(c.ctx)
+		slot := hint.WithSlot(c.ctx)
 		defer slot.Release()
 		found, err := c.Store.Get(slot, req.key)
 		if c.r.Method != http.MethodHead && !hold.Resize(len(found.Value)) {

@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/replkv/replkv/internal/base/audit"
-	"github.com/replkv/replkv/internal/base/remote"
+	"github.com/replkv/replkv/internal/base/hint"
 	"github.com/replkv/replkv/internal/serve/room"
 	"github.com/replkv/replkv/kv"
 )
@@ -53,7 +53,7 @@ func (c *call) scan(from cursor, hold *room.Hold) (p page, need int, _ error) {
 		opts = append(opts, kv.AtRevision(from.revision))
 	}
 	size := 0
-	slot := remote.WithSlot(c.ctx)
+	slot := hint.WithSlot(c.ctx)
 	defer slot.Release()
 	for item, err := range c.Store.Scan(slot, from.keys(), opts...) {
 		if err != nil {

@@ -23,7 +23,7 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/audit"
-	"github.com/replkv/replkv/internal/base/remote"
+	"github.com/replkv/replkv/internal/base/hint"
 	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/internal/serve/room"
 	"github.com/replkv/replkv/internal/serve/service"
@@ -57,7 +57,7 @@ type call struct {
 
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	protect(w)
-	ctx := remote.Mark(peer.NewContext(r.Context(), callerOf(r)))
+	ctx := hint.MarkRemote(peer.NewContext(r.Context(), callerOf(r)))
 	c := &call{Handler: h, ctx: ctx, w: w, r: r, link: linkOf(ctx)}
 	switch err := c.serve(); err {
 	case nil:

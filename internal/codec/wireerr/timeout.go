@@ -1,4 +1,4 @@
-package remote
+package wireerr
 
 import "github.com/replkv/replkv/kv"
 

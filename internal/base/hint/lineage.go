@@ -1,16 +1,17 @@
-// Package lineage lets a series of calls notice that another store has taken a client's address.
-// The same revision means something else there. A lineage is the random ID of a store's history.
-// The package also notices when an older copy of the same store may have taken the address.
-package lineage
+package hint
 
 import (
 	"context"
 	"sync"
 )
 
-// Tracker follows the lineages in the responses to a series of calls. The zero value is ready to
+// This file lets a series of calls notice that another store has taken a client's address.
+// The same revision means something else there. A lineage is the random ID of a store's history.
+// The package also notices when an older copy of the same store may have taken the address.
+
+// Lineages follows the lineages in the responses to a series of calls. The zero value is ready to
 // use, and it is safe for concurrent use.
-type Tracker struct {
+type Lineages struct {
 	mu      sync.Mutex
 	latest  map[any]string // by client, because a wrapper of kv.KV may use several stores
 	changed bool
@@ -20,20 +21,22 @@ type Tracker struct {
 	doubted   bool
 }
 
-type key struct{}
+type lineagesKey struct{}
 
-// With returns a context that takes t to the clients. Unlike an option, it passes through any
+// WithLineages returns a context that takes t to the clients. Unlike an option, it passes through any
 // wrapper of kv.KV.
-func With(ctx context.Context, t *Tracker) context.Context { return context.WithValue(ctx, key{}, t) }
+func WithLineages(ctx context.Context, t *Lineages) context.Context {
+	return context.WithValue(ctx, lineagesKey{}, t)
+}
 
-// Of returns the Tracker of ctx, or nil.
-func Of(ctx context.Context) *Tracker {
-	t, _ := ctx.Value(key{}).(*Tracker)
+// LineagesOf returns the Tracker of ctx, or nil.
+func LineagesOf(ctx context.Context) *Lineages {
+	t, _ := ctx.Value(lineagesKey{}).(*Lineages)
 	return t
 }
 
 // Note records the lineage in a response to client. An empty one says nothing. t may be nil.
-func (t *Tracker) Note(client any, lineage []byte) {
+func (t *Lineages) Note(client any, lineage []byte) {
 	if t == nil || len(lineage) == 0 {
 		return
 	}
@@ -49,7 +52,7 @@ func (t *Tracker) Note(client any, lineage []byte) {
 }
 
 // Changed reports whether a lineage has changed since the last call of Accept.
-func (t *Tracker) Changed() bool {
+func (t *Lineages) Changed() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.changed
@@ -57,21 +60,21 @@ func (t *Tracker) Changed() bool {
 
 // Reach records that a watch of the expected store has reached a revision. A client knows that from
 // progress reports, which its caller may not get.
-func (t *Tracker) Reach(revision int64) {
+func (t *Lineages) Reach(revision int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.reached = revision
 }
 
 // Reached returns the latest revision that was passed to Reach, or 0.
-func (t *Tracker) Reached() int64 {
+func (t *Lineages) Reached() int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.reached
 }
 
 // Accept makes the latest lineages the expected ones.
-func (t *Tracker) Accept() {
+func (t *Lineages) Accept() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.changed {

@@ -1,4 +1,4 @@
-package readat
+package hint
 
 import "reflect"
 

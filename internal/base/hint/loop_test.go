@@ -1,4 +1,4 @@
-package readat
+package hint
 
 import (
 	"fmt"
@@ -58,7 +58,7 @@ func TestBatchesGrowAsFarAsTheirTimeAllows(t *testing.T) {
 			var sizes []int
 			for _, key := range keys {
 				l.Reach(key)
-				Get(&l, Source{}, key, func(batch []string) ([]string, error) {
+				GetAhead(&l, BatchSource{}, key, func(batch []string) ([]string, error) {
 					time.Sleep(perKey * time.Duration(len(batch)))
 					sizes = append(sizes, len(batch))
 					return batch, nil

@@ -1,4 +1,4 @@
-package lineage
+package hint
 
 import "slices"
 
@@ -44,7 +44,7 @@ func (p position) continuesIn(s Starts) bool {
 
 // NoteStarts records the starts in a response to client, and the index of the newest log entry that
 // the member had applied.
-func (t *Tracker) NoteStarts(client any, s Starts, applied uint64) {
+func (t *Lineages) NoteStarts(client any, s Starts, applied uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.positions == nil {
@@ -61,14 +61,14 @@ func (t *Tracker) NoteStarts(client any, s Starts, applied uint64) {
 
 // Doubted reports whether a response since the last call of TakeDoubt may have come from an older
 // copy of the store.
-func (t *Tracker) Doubted() bool {
+func (t *Lineages) Doubted() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.doubted
 }
 
 // TakeDoubt is like Doubted, and makes the caller responsible for comparing its items with the store's.
-func (t *Tracker) TakeDoubt() bool {
+func (t *Lineages) TakeDoubt() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	doubted := t.doubted

@@ -1,4 +1,14 @@
-// Package readat lets a store read ahead of a loop that gets a key for each row of a scan, such as
+package hint
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// This file lets a store read ahead of a loop that gets a key for each row of a scan, such as
 // Find or Jobs. The loop then reads in batches, and needs no quorum once it has its revision.
 //
 // KV has no method for a batch at a revision, and cannot get one. An optional method would bypass
@@ -9,15 +19,6 @@
 //
 // A revision in the context of GetMany would be simpler, but is unsafe. A wrapper does not see it,
 // and may cache the items as the current ones, or pass the context to another store.
-package readat
-
-import (
-	"context"
-	"slices"
-	"strings"
-	"sync"
-	"time"
-)
 
 // Loop has the keys that its owner is about to get, and what a store has read ahead. The zero value
 // expects no keys. A wrapper may call the store on any goroutine, so a Loop is safe for concurrent
@@ -174,8 +175,8 @@ func (l *Loop) prefixLocked(key string) (prefix string, ok bool) {
 	return strings.CutSuffix(key, l.keys[l.reached-1])
 }
 
-// Source says where a batch comes from. A batch answers only the Gets with an equal Source.
-type Source struct {
+// BatchSource says where a batch comes from. A batch answers only the Gets with an equal Source.
+type BatchSource struct {
 	Store    any // a pointer
 	Revision int64
 	Caller   string // anything else that can change the answer, such as the caller's credentials
@@ -183,7 +184,7 @@ type Source struct {
 
 // batch has the results for a run of a Loop's keys.
 type batch struct {
-	from       Source
+	from       BatchSource
 	prefix     string
 	first, end int // the positions that it covers
 	next       int // the first position whose result has not been handed out
@@ -208,12 +209,12 @@ func growth(took time.Duration) int {
 	return 4
 }
 
-// Get returns the result for key from a batch. If ok is false and there is no error, the store must
+// GetAhead returns the result for key from a batch. If ok is false and there is no error, the store must
 // read that key by itself.
 //
 // Get calls read for a new batch. read returns the results for one or more of the first keys, or
 // none if the store cannot read them together.
-func Get[R any](l *Loop, from Source, key string, read func(keys []string) ([]R, error)) (result R, ok bool, err error) {
+func GetAhead[R any](l *Loop, from BatchSource, key string, read func(keys []string) ([]R, error)) (result R, ok bool, err error) {
 	if b, keys := l.begin(from, key); b != nil {
 		began := time.Now()
 		results, err := read(keys)
@@ -224,12 +225,12 @@ func Get[R any](l *Loop, from Source, key string, read func(keys []string) ([]R,
 			l.finish(b, results, len(results), len(keys), time.Since(began))
 		}
 	}
-	result, ok = Take[R](l, from, key)
+	result, ok = TakeAhead[R](l, from, key)
 	return result, ok, nil
 }
 
-// Take is like Get, but begins no batch.
-func Take[R any](l *Loop, from Source, key string) (result R, ok bool) {
+// TakeAhead is like Get, but begins no batch.
+func TakeAhead[R any](l *Loop, from BatchSource, key string) (result R, ok bool) {
 	results, i := l.take(from, key)
 	if results, ok := results.([]R); ok {
 		return results[i], true
@@ -240,7 +241,7 @@ func Take[R any](l *Loop, from Source, key string) (result R, ok bool) {
 // begin returns a new batch and its keys, or nil if a batch already covers the current position.
 // That may be one from another Source, because a wrapper that gets two keys for each of the loop's
 // must not make each Get replace the batch.
-func (l *Loop) begin(from Source, key string) (*batch, []string) {
+func (l *Loop) begin(from BatchSource, key string) (*batch, []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	prefix, ok := l.prefixLocked(key)
@@ -273,7 +274,7 @@ func (l *Loop) finish(b *batch, results any, read, asked int, took time.Duration
 
 // take returns the batch's results and the index of key's, or nil. It hands out each result once,
 // because an item belongs to its caller.
-func (l *Loop) take(from Source, key string) (results any, i int) {
+func (l *Loop) take(from BatchSource, key string) (results any, i int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	prefix, ok := l.prefixLocked(key)

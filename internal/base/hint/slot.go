@@ -1,10 +1,6 @@
-package remote
+package hint
 
-import (
-	"context"
-
-	"github.com/replkv/replkv/internal/base/wait"
-)
+import "context"
 
 // Slot limits the values that have been read for clients, but have no room yet. Their size is known
 // only once they are in memory. So a read that may find a large value first takes a slot, and the
@@ -13,7 +9,13 @@ import (
 // A Slot is the context of one call, and only that call's goroutine may use its methods.
 type Slot struct {
 	context.Context
-	taken wait.Slots // nil unless it has a slot
+	taken Semaphore // nil unless it has a slot
+}
+
+// Semaphore is a wait.Slots. This package cannot import that one, because that imports package kv.
+type Semaphore interface {
+	Take(ctx, limit context.Context) error
+	Release()
 }
 
 type slotKey struct{}
@@ -36,7 +38,7 @@ func (s *Slot) Value(key any) any {
 }
 
 // Take waits for one of the slots, unless s has one. It returns the cause if a context ends first.
-func (s *Slot) Take(limit context.Context, slots wait.Slots) error {
+func (s *Slot) Take(limit context.Context, slots Semaphore) error {
 	if s.taken != nil {
 		return nil
 	}
@@ -50,7 +52,7 @@ func (s *Slot) Take(limit context.Context, slots wait.Slots) error {
 // Release gives the slot back, if s has one.
 func (s *Slot) Release() {
 	if s.taken != nil {
-		<-s.taken
+		s.taken.Release()
 		s.taken = nil
 	}
 }
