@@ -9,10 +9,9 @@ import (
 	"math"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/leasemove"
-	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/leasetable"
+	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/internal/member/lease"
 	"github.com/replkv/replkv/internal/member/read"
 	"github.com/replkv/replkv/internal/member/write"
@@ -23,8 +22,8 @@ var _ kv.Lessor = (*DB)(nil)
 
 // Grant creates a lease that expires after ttl unless it is kept alive. See kv.Lessor.
 func (db *DB) Grant(ctx context.Context, ttl time.Duration, opts ...GrantOption) (LeaseID, error) {
-	recreate, recreates := leasemove.RecreateIn(opts)
-	id, err := verbs.GrantID(ttl, opts)
+	recreate, recreates := kvimpl.RecreateIn(opts)
+	id, err := kvimpl.GrantID(ttl, opts)
 	err = cmp.Or(err, recreate.Validate(ttl))
 	if err != nil {
 		return 0, db.calls.Wrap("Grant", OutcomeNotDone, err)
@@ -56,7 +55,7 @@ func (db *DB) KeepAliveOnce(ctx context.Context, id LeaseID) (time.Duration, err
 
 // KeepAlive keeps a lease alive until ctx is done or the lease ends. See kv.Lessor.
 func (db *DB) KeepAlive(ctx context.Context, id LeaseID) error {
-	return verbs.KeepAlive(ctx, db.serving, db.cfg.RequestTimeout, func(ctx context.Context) (time.Duration, error) {
+	return kvimpl.KeepAlive(ctx, db.serving, db.cfg.RequestTimeout, func(ctx context.Context) (time.Duration, error) {
 		s, err := db.leaseState(ctx, "KeepAlive", id, true)
 		return s.TTL, err
 	}, nil)
@@ -73,7 +72,7 @@ func (db *DB) TimeToLive(ctx context.Context, id LeaseID, opts ...LeaseOption) (
 	if err != nil {
 		return LeaseInfo{}, err
 	}
-	leasemove.ReportKind(opts, leasemove.KindOf(s.Own))
+	kvimpl.ReportKind(opts, kvimpl.LeaseKindOf(s.Own))
 	info := LeaseInfo{ID: id, TTL: s.TTL, Remaining: s.Remaining}
 	if !o.Keys {
 		return info, nil
@@ -128,7 +127,7 @@ func (db *DB) Leases(ctx context.Context) ([]LeaseInfo, error) {
 	return joinLeasePages(serviceBackend{db}.LeasePages(ctx))
 }
 
-func joinLeasePages(pages iter.Seq2[[]leasemove.Info, error]) ([]LeaseInfo, error) {
+func joinLeasePages(pages iter.Seq2[[]kvimpl.LeaseInfo, error]) ([]LeaseInfo, error) {
 	var all []LeaseInfo
 	for page, err := range pages {
 		if err != nil {
@@ -142,9 +141,9 @@ func joinLeasePages(pages iter.Seq2[[]leasemove.Info, error]) ([]LeaseInfo, erro
 }
 
 // LeasePages implements service.Backend. RequestTimeout applies to each page.
-func (b serviceBackend) LeasePages(ctx context.Context) iter.Seq2[[]leasemove.Info, error] {
+func (b serviceBackend) LeasePages(ctx context.Context) iter.Seq2[[]kvimpl.LeaseInfo, error] {
 	const name = "Leases"
-	return func(yield func([]leasemove.Info, error) bool) {
+	return func(yield func([]kvimpl.LeaseInfo, error) bool) {
 		if err := b.reads.Await(ctx, name, &kv.ReadOptions{}); err != nil {
 			yield(nil, err)
 			return
@@ -205,7 +204,7 @@ func (db *DB) leaseRows(ctx context.Context, name string, leases leasetable.Froz
 }
 
 // liveLeases asks the leader for the times of leases, and leaves out those that have ended.
-func (db *DB) liveLeases(ctx context.Context, name string, rows []leasetable.Lease) ([]leasemove.Info, error) {
+func (db *DB) liveLeases(ctx context.Context, name string, rows []leasetable.Lease) ([]kvimpl.LeaseInfo, error) {
 	ids := make([]LeaseID, len(rows))
 	for i := range rows {
 		ids[i] = rows[i].ID
@@ -216,11 +215,11 @@ func (db *DB) liveLeases(ctx context.Context, name string, rows []leasetable.Lea
 	if err != nil {
 		return nil, db.calls.Failed(ctx, name, OutcomeNotDone, err)
 	}
-	live := make([]leasemove.Info, 0, len(rows))
+	live := make([]kvimpl.LeaseInfo, 0, len(rows))
 	for i, s := range states {
 		if s.TTL > 0 {
 			info := LeaseInfo{ID: ids[i], TTL: s.TTL, Remaining: s.Remaining}
-			live = append(live, leasemove.Info{LeaseInfo: info, Kind: leasemove.KindOf(rows[i].Own)})
+			live = append(live, kvimpl.LeaseInfo{LeaseInfo: info, Kind: kvimpl.LeaseKindOf(rows[i].Own)})
 		}
 	}
 	return live, nil

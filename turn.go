@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/verbs"
+	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
@@ -12,7 +12,7 @@ import (
 // line. If each member had its own, the leader's clients would win every time.
 
 // awaitTurn implements service.AwaitTurn. It uses this member's line if the leader cannot be asked.
-func (db *DB) awaitTurn(ctx context.Context, req verbs.TurnRequest) Revision {
+func (db *DB) awaitTurn(ctx context.Context, req kvimpl.TurnRequest) Revision {
 	ctx, cancel := db.whileLinesLast(ctx)
 	defer cancel()
 	if id, addr, self := db.node.Leader(); id != "" && !self {
@@ -32,7 +32,7 @@ func (db *DB) awaitTurn(ctx context.Context, req verbs.TurnRequest) Revision {
 func (db *DB) awaitForwardedTurn(ctx context.Context, req *peerpb.TurnRequest) Revision {
 	ctx, cancel := db.whileLinesLast(ctx)
 	defer cancel()
-	return db.lines.Await(ctx, verbs.TurnRequest{
+	return db.lines.Await(ctx, kvimpl.TurnRequest{
 		Key:  string(req.GetKey()),
 		Run:  time.Duration(req.GetRunNs()),
 		Lost: Revision(req.GetLost()),

@@ -8,7 +8,7 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/hint"
-	"github.com/replkv/replkv/internal/base/verbs"
+	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -27,9 +27,9 @@ type deferredSnapshot struct {
 	err error           // why it has no revision; once this is set, rev stays 0
 }
 
-var _ verbs.Deferred = (*deferredSnapshot)(nil)
+var _ kvimpl.Deferred = (*deferredSnapshot)(nil)
 
-// Err implements verbs.Deferred.
+// Err implements kvimpl.Deferred.
 func (d *deferredSnapshot) Err() error { return d.err }
 
 // undecided reports whether d has neither chosen a revision nor failed to.
@@ -123,7 +123,7 @@ func (d *deferredSnapshot) Scan(ctx context.Context, r kv.Range, o kv.ScanOption
 func (d *deferredSnapshot) scanFirst(ctx context.Context, r kv.Range, o kv.ScanOptions, yield func(kv.Item, error) bool) (chosen bool) {
 	o.ReadAt = &d.rev
 	var failed error
-	for item, err := range d.keeping(d.c.Scan(ctx, r, verbs.ScanWith(o)), o) {
+	for item, err := range d.keeping(d.c.Scan(ctx, r, kvimpl.ScanWith(o)), o) {
 		if d.rev == 0 {
 			failed = err
 			break

@@ -12,16 +12,15 @@ import (
 	"google.golang.org/grpc/status"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/leasemove"
-	"github.com/replkv/replkv/internal/base/verbs"
+	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/kv"
 )
 
 // Grant creates a lease that expires after ttl unless it is kept alive. Like Set, it takes effect
 // at most once. See kv.Lessor.
 func (c *Client) Grant(ctx context.Context, ttl time.Duration, opts ...kv.GrantOption) (kv.LeaseID, error) {
-	recreate, recreates := leasemove.RecreateIn(opts)
-	id, err := verbs.GrantID(ttl, opts)
+	recreate, recreates := kvimpl.RecreateIn(opts)
+	id, err := kvimpl.GrantID(ttl, opts)
 	err = cmp.Or(err, recreate.Validate(ttl))
 	if err != nil {
 		return 0, refused("Grant", err)
@@ -57,7 +56,7 @@ func (c *Client) KeepAliveOnce(ctx context.Context, id kv.LeaseID) (time.Duratio
 // KeepAlive keeps a lease alive until ctx is done, the lease has ended (kv.ErrLeaseNotFound), or
 // the server rejects this client. See kv.Lessor.
 func (c *Client) KeepAlive(ctx context.Context, id kv.LeaseID) error {
-	return verbs.KeepAlive(ctx, c.ctx, c.timeout, func(ctx context.Context) (time.Duration, error) {
+	return kvimpl.KeepAlive(ctx, c.ctx, c.timeout, func(ctx context.Context) (time.Duration, error) {
 		return c.keepAlive(ctx, "KeepAlive", id)
 	}, func(err error) bool {
 		code := codes.OK
@@ -102,7 +101,7 @@ func (c *Client) TimeToLive(ctx context.Context, id kv.LeaseID, opts ...kv.Lease
 	if err != nil {
 		return kv.LeaseInfo{}, err
 	}
-	leasemove.ReportKind(opts, kindFromProto(res))
+	kvimpl.ReportKind(opts, kindFromProto(res))
 	return leaseFromProto(res), nil
 }
 
@@ -136,12 +135,12 @@ func leaseFromProto(l *replkvv1.LeaseInfo) kv.LeaseInfo {
 	return out
 }
 
-func kindFromProto(l *replkvv1.LeaseInfo) leasemove.Kind {
+func kindFromProto(l *replkvv1.LeaseInfo) kvimpl.LeaseKind {
 	switch l.GetKind() {
 	case replkvv1.LeaseKind_LEASE_KIND_GRANT:
-		return leasemove.Granted
+		return kvimpl.LeaseGranted
 	case replkvv1.LeaseKind_LEASE_KIND_TTL:
-		return leasemove.Own
+		return kvimpl.LeaseOwn
 	}
-	return leasemove.Unknown
+	return kvimpl.LeaseUnknown
 }

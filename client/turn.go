@@ -5,16 +5,16 @@ import (
 	"errors"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/verbs"
+	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/kv"
 )
 
 // line lets an Update that keeps losing wait for its turn.
 type line struct{ c *Client }
 
-// AwaitTurn implements verbs.Line. The call is named Update, because a call named Revision counts as
+// AwaitTurn implements kvimpl.Line. The call is named Update, because a call named Revision counts as
 // brief: the client would send it again after a while, and lose its place.
-func (l line) AwaitTurn(ctx context.Context, want verbs.TurnRequest) (verbs.Turn, error) {
+func (l line) AwaitTurn(ctx context.Context, want kvimpl.TurnRequest) (kvimpl.Turn, error) {
 	req := &replkvv1.RevisionRequest{
 		Read: &replkvv1.ReadOptions{Local: true}, // saves an older member a request to its leader
 		Turn: &replkvv1.TurnRequest{
@@ -25,19 +25,19 @@ func (l line) AwaitTurn(ctx context.Context, want verbs.TurnRequest) (verbs.Turn
 	}
 	res, err := invoke(ctx, l.c, "Update", reads, services.Revision, req)
 	if err != nil {
-		return verbs.Turn{}, err
+		return kvimpl.Turn{}, err
 	}
 	if res.GetTurn() == nil {
-		return verbs.Turn{}, errors.ErrUnsupported
+		return kvimpl.Turn{}, errors.ErrUnsupported
 	}
-	turn := verbs.Turn{Revision: kv.Revision(res.GetRevision())}
+	turn := kvimpl.Turn{Revision: kv.Revision(res.GetRevision())}
 	if item := res.GetTurn().GetItem(); item != nil {
 		turn.Item = itemFromProto(item, false)
 	}
 	return turn, nil
 }
 
-var _ verbs.Keeper = (*snapshot)(nil)
+var _ kvimpl.Keeper = (*snapshot)(nil)
 
-// Keep implements verbs.Keeper.
+// Keep implements kvimpl.Keeper.
 func (s *snapshot) Keep(item kv.Item) { s.keep(item.Key, item) }

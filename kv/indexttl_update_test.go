@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/base/verbs"
+	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/replkvtest"
 )
@@ -256,14 +256,14 @@ type ownUpdate struct {
 }
 
 func (s ownUpdate) Update(ctx context.Context, fn func(*kv.Tx) error) (kv.Revision, error) {
-	store := verbs.Store{
+	store := kvimpl.Store{
 		Owner: s.db,
 		Txn:   s.commit,
 		Begin: func(context.Context, kv.Revision) (kv.Snapshot, func(), error) {
 			return latest{db: s.db, rev: s.db.Status().Revision}, func() {}, nil
 		},
 	}
-	return verbs.Update(ctx, store, new(verbs.Turns), kv.TxLimits{}, fn, func() {})
+	return kvimpl.Update(ctx, store, new(kvimpl.Turns), kv.TxLimits{}, fn, func() {})
 }
 
 func TestIndexedTTLWithUnknownOutcome(t *testing.T) {

@@ -2,7 +2,7 @@ package kv
 
 import "time"
 
-// A Tx looks for these methods in its Snapshot. Package verbs implements and describes them.
+// A Tx looks for these methods in its Snapshot. Package kvimpl implements and describes them.
 type (
 	endExplainer interface{ ExplainEnd(error) error }
 	holderLender interface {

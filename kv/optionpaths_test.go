@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/base/verbs"
+	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/internal/testkit/kvtest"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/replkvtest"
@@ -173,28 +173,28 @@ type scanPath struct {
 func scanPaths() []scanPath {
 	paths := []scanPath{
 		{"Scan", "", func(ctx context.Context, t stringTable, o kv.ScanOptions) scanned {
-			return gatherItems(t.Store.Scan(ctx, kv.Prefix(t.Prefix), verbs.ScanWith(o)))
+			return gatherItems(t.Store.Scan(ctx, kv.Prefix(t.Prefix), kvimpl.ScanWith(o)))
 		}},
 		{"Scan of a table and its Sub", "", func(ctx context.Context, t stringTable, o kv.ScanOptions) scanned {
-			return gatherEntries(t.Scan(ctx, kv.All(), verbs.ScanWith(o)))
+			return gatherEntries(t.Scan(ctx, kv.All(), kvimpl.ScanWith(o)))
 		}},
 		{"List", "", func(ctx context.Context, t stringTable, o kv.ScanOptions) scanned {
-			return gather(kv.List(ctx, t.Store, t.Prefix, "/", verbs.ScanWith(o)), func(e kv.ListEntry) kv.Item { return e.Item })
+			return gather(kv.List(ctx, t.Store, t.Prefix, "/", kvimpl.ScanWith(o)), func(e kv.ListEntry) kv.Item { return e.Item })
 		}},
 		{"Find", "KeysOnly", func(ctx context.Context, t stringTable, o kv.ScanOptions) scanned {
-			return gatherEntries(t.Find(ctx, "value", kv.All(), verbs.ScanWith(o)))
+			return gatherEntries(t.Find(ctx, "value", kv.All(), kvimpl.ScanWith(o)))
 		}},
 		{"Page by key", "KeysOnly Limit", func(ctx context.Context, t stringTable, o kv.ScanOptions) scanned {
-			return gatherPage(t.Page(ctx, "", kv.All(), "", 1000, verbs.ScanWith(o)))
+			return gatherPage(t.Page(ctx, "", kv.All(), "", 1000, kvimpl.ScanWith(o)))
 		}},
 		{"Page by index", "KeysOnly Limit", func(ctx context.Context, t stringTable, o kv.ScanOptions) scanned {
-			return gatherPage(t.Page(ctx, "value", kv.All(), "", 1000, verbs.ScanWith(o)))
+			return gatherPage(t.Page(ctx, "value", kv.All(), "", 1000, kvimpl.ScanWith(o)))
 		}},
 		{"View with the read options", "ReadAt", func(ctx context.Context, t stringTable, o kv.ScanOptions) (got scanned) {
 			read := readWith(o.ReadOptions)
 			o.ReadOptions = kv.ReadOptions{}
 			got.err = t.Store.View(ctx, func(tx *kv.ReadTx) error {
-				got = gatherItems(tx.Scan(kv.Prefix(t.Prefix), verbs.ScanWith(o)))
+				got = gatherItems(tx.Scan(kv.Prefix(t.Prefix), kvimpl.ScanWith(o)))
 				return got.err
 			}, read)
 			return got
@@ -217,7 +217,7 @@ func scanPaths() []scanPath {
 	} {
 		view := func(ctx context.Context, t stringTable, o kv.ScanOptions) (got scanned) {
 			got.err = t.Store.View(ctx, func(tx *kv.ReadTx) error {
-				got = in.scan(t, tx, verbs.ScanWith(o))
+				got = in.scan(t, tx, kvimpl.ScanWith(o))
 				return got.err
 			})
 			return got
@@ -232,7 +232,7 @@ func scanPaths() []scanPath {
 							return err
 						}
 					}
-					got = in.scan(t, &tx.ReadTx, verbs.ScanWith(o))
+					got = in.scan(t, &tx.ReadTx, kvimpl.ScanWith(o))
 					return rollBack
 				})
 				if !errors.Is(err, rollBack) {

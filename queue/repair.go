@@ -3,7 +3,7 @@ package queue
 import (
 	"context"
 
-	"github.com/replkv/replkv/internal/base/keywalk"
+	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -29,7 +29,7 @@ func (w *worker[T]) repair() {
 
 // passAllOn calls passOn for each job that has a turn, and is gone or dead.
 func (q Queue[T]) passAllOn(ctx context.Context) error {
-	return keywalk.New(ctx, q.keys(), kv.Prefix(turnKeys)).Each(maxRows, divided(func(turns []kv.Item) error {
+	return kvimpl.NewKeyWalk(ctx, q.keys(), kv.Prefix(turnKeys)).Each(maxRows, divided(func(turns []kv.Item) error {
 		var check kv.Txn
 		for _, turn := range turns {
 			check.Then = append(check.Then, kv.TxnOp(alive(idIn(turn.Key))))

@@ -6,8 +6,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/row"
 )
@@ -47,7 +47,7 @@ func (a *applier) ttlLeaseID(rev, sub uint64) uint64 {
 	binary.BigEndian.PutUint64(input[16:], rev)
 	sum := sha256.Sum256(input[:])
 	n := (binary.BigEndian.Uint64(sum[:])>>24 + sub) % (1 << 39)
-	return (rev>>10<<40 | n>>19<<20 | verbs.DrawnBit | n%(1<<19)) & command.MaxLeaseID
+	return (rev>>10<<40 | n>>19<<20 | kvimpl.DrawnBit | n%(1<<19)) & command.MaxLeaseID
 }
 
 // drawnIDs saves the read that shows a new ID to be free. It is a filter of the committed leases on

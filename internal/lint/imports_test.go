@@ -139,7 +139,7 @@ var importRules = []importRule{
 	},
 	{
 		why: "queues must work with the embedded store and with package client",
-		in:  []string{"queue"}, only: []string{"std", "./kv", "./concurrency", "./internal/base/capability", "./internal/base/retry", "./internal/base/walk", "./internal/base/keywalk", "./internal/base/sealed", "./internal/base/hint", "./internal/base/hidden", "./internal/base/wait"},
+		in:  []string{"queue"}, only: []string{"std", "./kv", "./concurrency", "./internal/base/capability", "./internal/base/retry", "./internal/base/walk", "./internal/kvimpl", "./internal/base/sealed", "./internal/base/hint", "./internal/base/hidden", "./internal/base/wait"},
 	},
 	{
 		why: "the transport must not interpret what it sends",

@@ -29,7 +29,7 @@ import (
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/internal/base/secret"
-	"github.com/replkv/replkv/internal/base/verbs"
+	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 )
@@ -51,7 +51,7 @@ var (
 )
 
 // lease is 524295, which looks like an ID that Grant has drawn.
-const lease = verbs.DrawnBit + 7
+const lease = kvimpl.DrawnBit + 7
 
 // methods has a request for each method, and the callers who may send it. KEY and RANGE are below
 // the prefix, and the lease has a key there. No request succeeds in changing the members.

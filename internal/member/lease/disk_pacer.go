@@ -6,10 +6,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/leasetable"
+	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -86,7 +86,7 @@ func (l *Load) Add(op *command.Op) {
 	case command.Set, command.Add, command.Recreate:
 		l.addKey(time.Duration(op.TTL) * time.Millisecond)
 	case command.Txn:
-		l.large = l.large || verbs.LoadsInBulk(op.Txn)
+		l.large = l.large || kvimpl.LoadsInBulk(op.Txn)
 		for step := range command.Steps(op.Txn) {
 			l.addKey(time.Duration(command.Millis(step.TTL)) * time.Millisecond)
 		}

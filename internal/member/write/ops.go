@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/bounds"
 	"github.com/replkv/replkv/internal/base/opkind"
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
@@ -16,7 +16,7 @@ import (
 // The highest limits that a Config may set. They exist because a log entry must fit into one
 // message.
 const (
-	MostKeyBytes   = bounds.MaxKeyBytes
+	MostKeyBytes   = kvimpl.MaxKeyBytes
 	MostValueBytes = 3 << 20
 )
 

@@ -13,10 +13,9 @@ import (
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/base/leasekeys"
-	"github.com/replkv/replkv/internal/base/leasemove"
 	"github.com/replkv/replkv/internal/base/opkind"
-	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
 )
@@ -217,7 +216,7 @@ func (a *authorized) mayLeaseKeys(ctx context.Context, op string, id kv.LeaseID,
 // earlier operation in the same batch may create it.
 func (a *authorized) firstLeaseKeys(ctx context.Context, op string, id kv.LeaseID) ([]string, error) {
 	// Keys with a TTL got IDs that anybody can guess below format 4, and an import grants them again. It could attach a key between this check and the end of the lease.
-	if op == "Revoke" && id&verbs.DrawnBit == 0 && a.confined(ctx) {
+	if op == "Revoke" && id&kvimpl.DrawnBit == 0 && a.confined(ctx) {
 		return nil, denied(ctx, a.log, kv.Access{Kind: kv.AccessWrite, Op: op}, errors.New("a credential can only end a lease whose ID has bit 19 set, like those that Grant draws; delete its keys instead"))
 	}
 	return a.b.LeaseKeys(ctx, id, "", leasekeys.FirstPage)
@@ -266,9 +265,9 @@ func (a *authorized) mayKnowLease(ctx context.Context, id kv.LeaseID) error {
 	return a.may(ctx, access.Kind, access.Op, access.Ranges...)
 }
 
-func (a *authorized) LeasePages(ctx context.Context) iter.Seq2[[]leasemove.Info, error] {
+func (a *authorized) LeasePages(ctx context.Context) iter.Seq2[[]kvimpl.LeaseInfo, error] {
 	if err := a.may(ctx, kv.AccessAdmin, "Leases"); err != nil {
-		return func(yield func([]leasemove.Info, error) bool) { yield(nil, err) }
+		return func(yield func([]kvimpl.LeaseInfo, error) bool) { yield(nil, err) }
 	}
 	return a.b.LeasePages(ctx)
 }

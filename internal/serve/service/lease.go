@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/leasemove"
+	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -65,8 +65,8 @@ func (s *leaseServer) TimeToLive(ctx context.Context, req *replkvv1.TimeToLiveRe
 	if err := id.Validate(); err != nil {
 		return nil, notDone("TimeToLive", err)
 	}
-	var kind leasemove.Kind
-	opts := []kv.LeaseOption{leasemove.KindTo(&kind)}
+	var kind kvimpl.LeaseKind
+	opts := []kv.LeaseOption{kvimpl.KindTo(&kind)}
 	if req.GetKeys() {
 		opts = append(opts, kv.WithKeys())
 	}
@@ -110,7 +110,7 @@ func (s *leaseServer) Leases(_ *replkvv1.LeasesRequest, stream grpc.ServerStream
 	return nil
 }
 
-func leaseToProto(l *kv.LeaseInfo, kind leasemove.Kind) *replkvv1.LeaseInfo {
+func leaseToProto(l *kv.LeaseInfo, kind kvimpl.LeaseKind) *replkvv1.LeaseInfo {
 	out := &replkvv1.LeaseInfo{Id: int64(l.ID), TtlMs: l.TTL.Milliseconds(), RemainingMs: l.Remaining.Milliseconds(), Kind: replkvv1.LeaseKind(kind)}
 	for _, k := range l.Keys {
 		out.Keys = append(out.Keys, []byte(k))

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/verbs"
+	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/kv"
 )
@@ -73,7 +73,7 @@ func (s *kvServer) Txn(ctx context.Context, req *replkvv1.TxnRequest) (*replkvv1
 }
 
 func (s *leaseServer) Grant(ctx context.Context, req *replkvv1.GrantRequest) (*replkvv1.GrantResponse, error) {
-	id := cmp.Or(kv.LeaseID(req.GetId()), verbs.DrawLeaseID())
+	id := cmp.Or(kv.LeaseID(req.GetId()), kvimpl.DrawLeaseID())
 	return respond(ctx, s.b, grantOf(id, req.GetTtlMs()), func(*session.RemoteResult) *replkvv1.GrantResponse { return &replkvv1.GrantResponse{Id: int64(id)} })
 }
 

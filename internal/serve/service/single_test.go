@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/verbs"
 	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/internal/testkit/kvtest"
 	"github.com/replkv/replkv/kv"
@@ -42,7 +42,7 @@ func TestSingleWritesAsk(t *testing.T) {
 	keys := &kvServer{b: b}
 	leases := &leaseServer{b: b}
 	text := &textServer{b: b}
-	const lease = verbs.DrawnBit
+	const lease = kvimpl.DrawnBit
 	k, all := []byte("k"), &replkvv1.Range{Open: true}
 	want("Grant write 0")(leases.Grant(ctx, &replkvv1.GrantRequest{TtlMs: 60_000}))
 	want("Grant write 0")(leases.Grant(ctx, &replkvv1.GrantRequest{Id: lease, TtlMs: 60_000}))

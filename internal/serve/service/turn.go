@@ -7,12 +7,12 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/hint"
-	"github.com/replkv/replkv/internal/base/verbs"
+	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/kv"
 )
 
-// AwaitTurn is like verbs.Lines.Await, on the member that has the line.
-type AwaitTurn func(ctx context.Context, req verbs.TurnRequest) kv.Revision
+// AwaitTurn is like kvimpl.Lines.Await, on the member that has the line.
+type AwaitTurn func(ctx context.Context, req kvimpl.TurnRequest) kv.Revision
 
 // maxTurnValueBytes limits the value that comes with a turn. Many Updates can get a turn together.
 const maxTurnValueBytes = 16 << 10
@@ -27,7 +27,7 @@ func (s *kvServer) turn(ctx context.Context, req *replkvv1.TurnRequest) (*replkv
 		return nil, notDone("Revision", err)
 	}
 	micros := min(max(req.GetRunUs(), 0), math.MaxInt64/int64(time.Microsecond))
-	rev := s.awaitTurn(ctx, verbs.TurnRequest{
+	rev := s.awaitTurn(ctx, kvimpl.TurnRequest{
 		Key:  k,
 		Run:  time.Duration(micros) * time.Microsecond,
 		Lost: kv.Revision(req.GetLost()),

@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/verbs"
+	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/internal/testkit/kvmodel"
 	"github.com/replkv/replkv/kv"
 )
@@ -37,7 +37,7 @@ type Fake struct {
 	// Sessions can be shared by several Fakes, which then behave like members of one cluster.
 	Sessions *Sessions
 
-	turns verbs.Turns
+	turns kvimpl.Turns
 
 	mu      sync.Mutex // guards the fields below
 	data    kvmodel.Model

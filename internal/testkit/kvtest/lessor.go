@@ -9,8 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/leasemove"
-	"github.com/replkv/replkv/internal/base/verbs"
+	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -141,7 +140,7 @@ func (f *Fake) KeepAliveOnce(ctx context.Context, id kv.LeaseID) (time.Duration,
 
 // KeepAlive implements kv.Lessor.
 func (f *Fake) KeepAlive(ctx context.Context, id kv.LeaseID) error {
-	return verbs.KeepAlive(ctx, context.Background(), time.Minute, func(ctx context.Context) (time.Duration, error) {
+	return kvimpl.KeepAlive(ctx, context.Background(), time.Minute, func(ctx context.Context) (time.Duration, error) {
 		return f.KeepAliveOnce(ctx, id)
 	}, nil)
 }
@@ -183,14 +182,14 @@ func (l *fakeLease) info(id kv.LeaseID) kv.LeaseInfo {
 }
 
 // LeasePages implements service.Backend. Each lease is a page, and has no kind.
-func (f *Fake) LeasePages(ctx context.Context) iter.Seq2[[]leasemove.Info, error] {
-	return func(yield func([]leasemove.Info, error) bool) {
+func (f *Fake) LeasePages(ctx context.Context) iter.Seq2[[]kvimpl.LeaseInfo, error] {
+	return func(yield func([]kvimpl.LeaseInfo, error) bool) {
 		all, err := f.Leases(ctx)
 		if err != nil {
 			yield(nil, err)
 		}
 		for _, l := range all {
-			if !yield([]leasemove.Info{{LeaseInfo: l}}, nil) {
+			if !yield([]kvimpl.LeaseInfo{{LeaseInfo: l}}, nil) {
 				return
 			}
 		}

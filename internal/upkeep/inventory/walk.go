@@ -4,7 +4,7 @@ import (
 	"context"
 	"strings"
 
-	"github.com/replkv/replkv/internal/base/keywalk"
+	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -56,7 +56,7 @@ type topFirst struct {
 
 // read visits or postpones all keys of p.
 func (w *topFirst) read(ctx context.Context, p part) error {
-	keys := keywalk.New(ctx, w.store, p.rest)
+	keys := kvimpl.NewKeyWalk(ctx, w.store, p.rest)
 	keys.Began = w.began
 	var largeFolders [256]int // by their first byte after p.prefix
 	return keys.Each(batchKeys, func(batch []kv.Item) error {

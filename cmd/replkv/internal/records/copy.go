@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/replkv/replkv/internal/base/audit"
-	"github.com/replkv/replkv/internal/base/keywalk"
 	"github.com/replkv/replkv/internal/cli"
+	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/internal/upkeep/inventory"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
@@ -82,7 +82,7 @@ func (c *Copier) prune(ctx context.Context, r kv.Range) error {
 	next, stop := iter.Pull2(c.Source.Scan(ctx, r, kv.AtRevision(c.Revision), kv.KeysOnly()))
 	defer stop()
 	kept, err, more := next()
-	live := keywalk.New(ctx, c.DB, r)
+	live := kvimpl.NewKeyWalk(ctx, c.DB, r)
 	live.Began = c.Began
 	return live.Each(pageRecords, func(items []kv.Item) error {
 		var surplus []string

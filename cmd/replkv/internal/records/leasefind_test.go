@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/leasemove"
 	"github.com/replkv/replkv/internal/bridge"
+	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/internal/member/lease"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
@@ -35,7 +35,7 @@ func TestExportFindsLeasesInPages(t *testing.T) {
 			defer finder.Close()
 			n := 0
 			for item, err := range WithLeases(ctx, db.Scan(ctx, kv.All()), finder) {
-				if err != nil || item.Info.ID != item.Lease || item.Info.TTL != time.Hour || item.Info.Kind != leasemove.KindOf(item.Lease != shared) {
+				if err != nil || item.Info.ID != item.Lease || item.Info.TTL != time.Hour || item.Info.Kind != kvimpl.LeaseKindOf(item.Lease != shared) {
 					t.Fatalf("item = %+v, %v; want the ID and kind of its lease, and a TTL of 1h", item, err)
 				}
 				if n == 0 {
@@ -70,7 +70,7 @@ func TestLeaseListEndsBesideWrites(t *testing.T) {
 				ids[i] = last
 			}
 			_, err := concurrently(ids, func(id kv.LeaseID) error {
-				_, err := db.Grant(ctx, time.Hour, kv.WithLeaseID(id), leasemove.Recreate{Remaining: time.Hour})
+				_, err := db.Grant(ctx, time.Hour, kv.WithLeaseID(id), kvimpl.Recreate{Remaining: time.Hour})
 				return err
 			})
 			succeeds(t, err)

@@ -12,8 +12,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/cmd/replkv/internal/marking"
-	"github.com/replkv/replkv/internal/base/leasemove"
-	"github.com/replkv/replkv/internal/base/verbs"
+	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/replkvtest"
 )
@@ -46,11 +45,11 @@ func importText(t *testing.T, l *Loader, text string, want Counts) string {
 	return notes.String()
 }
 
-func leaseOfKey(t *testing.T, db kv.Store, key string) (info leasemove.Info) {
+func leaseOfKey(t *testing.T, db kv.Store, key string) (info kvimpl.LeaseInfo) {
 	t.Helper()
 	item, err := db.Get(t.Context(), key)
 	succeeds(t, err)
-	info.LeaseInfo, err = db.TimeToLive(t.Context(), item.Lease, kv.WithKeys(), leasemove.KindTo(&info.Kind))
+	info.LeaseInfo, err = db.TimeToLive(t.Context(), item.Lease, kv.WithKeys(), kvimpl.KindTo(&info.Kind))
 	succeeds(t, err)
 	return info
 }
@@ -65,7 +64,7 @@ func TestImportRecreatesTTL(t *testing.T) {
 			}
 			for range 2 {
 				notes := importText(t, &Loader{DB: db}, ttlLines(7, "a", "b")+ttlLines(8, "c"), Counts{Written: 3})
-				if l := leaseOfKey(t, db, "a"); notes != "" || l.ID != 7 || l.Kind != leasemove.Own || l.TTL != time.Hour || len(l.Keys) != 2 {
+				if l := leaseOfKey(t, db, "a"); notes != "" || l.ID != 7 || l.Kind != kvimpl.LeaseOwn || l.TTL != time.Hour || len(l.Keys) != 2 {
 					t.Fatalf("%+v, notes %q", l, notes)
 				}
 			}
@@ -95,7 +94,7 @@ func TestResumedImportSharesLease(t *testing.T) {
 					want = Counts{Written: 2, Existed: 1}
 				}
 				importText(t, &Loader{DB: db, IfAbsent: ifAbsent}, ttlLines(7, "a", "b", "c"), want)
-				if l := leaseOfKey(t, db, "a"); (l.ID != 7) != collides || l.ID&verbs.DrawnBit != 0 || l.Kind != leasemove.Own || len(l.Keys) != 3 {
+				if l := leaseOfKey(t, db, "a"); (l.ID != 7) != collides || l.ID&kvimpl.DrawnBit != 0 || l.Kind != kvimpl.LeaseOwn || len(l.Keys) != 3 {
 					t.Errorf("collision %v, --if-absent %v: %+v", collides, ifAbsent, l)
 				}
 			})
@@ -157,7 +156,7 @@ func TestImportFallsBackToGrant(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			db := replkvtest.Client(t, replkvtest.Open(t))
 			notes := importText(t, &Loader{DB: db}, c.text, Counts{Written: 2})
-			if l := leaseOfKey(t, db, "b"); strings.Count(notes, c.want) != 1 || l.ID != 8 || l.Kind != leasemove.Granted || l.TTL != time.Minute {
+			if l := leaseOfKey(t, db, "b"); strings.Count(notes, c.want) != 1 || l.ID != 8 || l.Kind != kvimpl.LeaseGranted || l.TTL != time.Minute {
 				t.Errorf("%+v, notes %q, want %q once", l, notes, c.want)
 			}
 		})

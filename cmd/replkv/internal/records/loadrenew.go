@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/verbs"
+	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -96,7 +96,7 @@ func renewInPlace(r Record, id kv.LeaseID) kv.Txn {
 	set := kv.SetOp(r.Key, r.Value)
 	set.TTL = r.ttl
 	abort := kv.SetOp(r.Key+"\x00", nil)
-	abort.Lease = verbs.DrawLeaseID()
+	abort.Lease = kvimpl.DrawLeaseID()
 	check := kv.TxnOp(kv.Txn{If: attached, Else: []kv.Op{abort}})
 	return kv.Txn{If: attached, Then: []kv.Op{set, check}}
 }

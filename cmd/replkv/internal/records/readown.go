@@ -15,8 +15,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/replkv/replkv/internal/base/input"
-	"github.com/replkv/replkv/internal/base/leasemove"
 	"github.com/replkv/replkv/internal/cli"
+	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -165,7 +165,7 @@ func (row *imported) describeLease(r *Record) error {
 	if err != nil || ms < 0 || ms > float64(kv.MaxLongLeaseTTL.Milliseconds()) {
 		return errors.New("its wholeTtlMs is out of range")
 	}
-	r.kind = leasemove.Kind(kind)
+	r.kind = kvimpl.LeaseKind(kind)
 	r.wholeTTL = max(kv.MinLeaseTTL, time.Duration(math.Ceil(ms))*time.Millisecond)
 	if r.ttl > roundedTTL(r.wholeTTL) { // the line has been edited, and ttl decides when the key ends
 		r.wholeTTL = r.ttl

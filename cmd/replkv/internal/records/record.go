@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/leasemove"
 	"github.com/replkv/replkv/internal/base/quote"
+	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -19,7 +19,7 @@ type Record struct {
 	origin   string        // the cluster that has granted the lease; "" if that is not known
 	ttl      time.Duration // what is left of it; 0 if that is not known
 	wholeTTL time.Duration // what a keep-alive gives
-	kind     leasemove.Kind
+	kind     kvimpl.LeaseKind
 	entry    int64 // its number in the input of import; 0 for copy
 }
 

@@ -1,4 +1,4 @@
-package verbs
+package kvimpl
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package bounds
+package kvimpl
 
 import (
 	"strings"
@@ -19,7 +19,7 @@ func TestCutKeepsTheKeys(t *testing.T) {
 		}
 	}
 	for i, r := range ranges {
-		short := Cut(r)
+		short := CutRange(r)
 		if r.Validate() != nil {
 			if short != r {
 				t.Errorf("the invalid range %d has changed", i)

@@ -1,4 +1,4 @@
-package verbs
+package kvimpl
 
 import "github.com/replkv/replkv/kv"
 

@@ -1,7 +1,4 @@
-// Package leasemove has what export, import and copy need to move a lease, beyond kv.Lessor. DB and
-// the remote client recognize its options by their types, so the public structs of kv need no
-// fields for them.
-package leasemove
+package kvimpl
 
 import (
 	"context"
@@ -12,32 +9,36 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// Kind says what has created a lease. Its numbers are those of the protocol's LeaseKind.
-type Kind uint8
+// This file has what export, import and copy need to move a lease, beyond kv.Lessor. DB and
+// the remote client recognize its options by their types, so the public structs of kv need no
+// fields for them.
+
+// LeaseKind says what has created a lease. Its numbers are those of the protocol's LeaseKind.
+type LeaseKind uint8
 
 const (
-	Unknown Kind = iota // an export of a release before v0.6.0 does not say it
-	Granted
-	Own // kv.TTL has created it
+	LeaseUnknown LeaseKind = iota // an export of a release before v0.6.0 does not say it
+	LeaseGranted
+	LeaseOwn // kv.TTL has created it
 )
 
-// KindOf returns Own or Granted.
-func KindOf(own bool) Kind {
+// LeaseKindOf returns Own or Granted.
+func LeaseKindOf(own bool) LeaseKind {
 	if own {
-		return Own
+		return LeaseOwn
 	}
-	return Granted
+	return LeaseGranted
 }
 
-// Info describes a lease.
-type Info struct {
+// LeaseInfo describes a lease.
+type LeaseInfo struct {
 	kv.LeaseInfo
-	Kind Kind
+	Kind LeaseKind
 }
 
 // A Lister yields all leases in pages, sorted by ID. It stops after an error.
-type Lister interface {
-	LeasePages(ctx context.Context) iter.Seq2[[]Info, error]
+type LeaseLister interface {
+	LeasePages(ctx context.Context) iter.Seq2[[]LeaseInfo, error]
 }
 
 // Recreate makes Grant create a lease like that of kv.TTL, of whose TTL only Remaining is left. The
@@ -65,15 +66,15 @@ func RecreateIn(opts []kv.GrantOption) (Recreate, bool) {
 	return Recreate{}, false
 }
 
-type kindTo struct{ kind *Kind }
+type kindTo struct{ kind *LeaseKind }
 
 func (kindTo) ApplyLease(*kv.LeaseOptions) {}
 
 // KindTo makes TimeToLive store the lease's kind in kind.
-func KindTo(kind *Kind) kv.LeaseOption { return kindTo{kind} }
+func KindTo(kind *LeaseKind) kv.LeaseOption { return kindTo{kind} }
 
 // ReportKind serves each KindTo among opts.
-func ReportKind(opts []kv.LeaseOption, kind Kind) {
+func ReportKind(opts []kv.LeaseOption, kind LeaseKind) {
 	for _, opt := range opts {
 		if to, ok := opt.(kindTo); ok {
 			*to.kind = kind

@@ -1,5 +1,4 @@
-// Package keywalk connects package walk to a store, for the packages that import kv.
-package keywalk
+package kvimpl
 
 import (
 	"context"
@@ -9,8 +8,10 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// New returns a walk over the keys in r, without their values.
-func New(ctx context.Context, s kv.KV, r kv.Range) *walk.Walk[kv.Item, kv.Range, kv.Revision] {
+// This file connects package walk to a store, for the packages that import kv.
+
+// NewKeyWalk returns a walk over the keys in r, without their values.
+func NewKeyWalk(ctx context.Context, s kv.KV, r kv.Range) *walk.Walk[kv.Item, kv.Range, kv.Revision] {
 	return &walk.Walk[kv.Item, kv.Range, kv.Revision]{
 		Scan: func(r kv.Range, atLeast kv.Revision, at *kv.Revision, limit int) iter.Seq2[kv.Item, error] {
 			return s.Scan(ctx, r, kv.KeysOnly(), kv.Limit(limit), kv.AtLeast(atLeast), kv.AtRevision(*at), kv.ReadAt(at))
