@@ -11,7 +11,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/replkv/replkv/internal/base/memclone"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
@@ -64,7 +63,7 @@ func TestStartReadsLittleHistory(t *testing.T) {
 			if _, err := l.s.Flush(); err != nil {
 				t.Fatal(err)
 			}
-			s := openWith(t, Options{FS: memclone.Crash(mem, vfs.CrashCloneCfg{})})
+			s := openWith(t, Options{FS: disk.CrashWith(mem, vfs.CrashCloneCfg{})})
 			defer s.Close()
 			return s.eng.Load().index.TestHooks().Stats().Replay
 		}

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"sync/atomic"
 
-	"github.com/replkv/replkv/internal/base/margin"
+	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/internal/engine"
 	"github.com/replkv/replkv/store/internal/index"
 )
@@ -16,7 +16,7 @@ type database struct {
 	index  *index.Index
 	origin origin
 	memos  atomic.Int64 // how often the memo has been saved
-	step   int64        // the margin.Step of a disk that is smaller than those with the full reserve, or 0
+	step   int64        // the disk.Step of a disk that is smaller than those with the full reserve, or 0
 	// state is the state as of the newest committed batch. The index's lock guards it: it changes
 	// only in the callback of Publish, and views read it in the callback of Admit.
 	state State
@@ -34,7 +34,7 @@ func openDatabase(dir string, o Options, readOnly bool, report func(*database, e
 	var free func() int64
 	if parent, own := o.FS.PathDir(dir), o.Limits; own != nil {
 		free = func() int64 { return freeOn(o.FS, parent) - own.Promised.Load() }
-		if step := margin.Step(diskOf(o.FS, parent).Total); step < margin.LargestStep {
+		if step := disk.Step(diskOf(o.FS, parent).Total); step < disk.LargestStep {
 			e.step, o.MemTableBytes = step, min(o.MemTableBytes, 2*step)
 		}
 	}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/replkv/replkv/internal/base/memclone"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
@@ -183,7 +182,7 @@ func TestSegmentBeginsWithChange(t *testing.T) {
 	if err := l.s.eng.Load().DB.Flush(); err != nil { // unlike Store.Flush, this does not write any rows of the index
 		t.Fatal(err)
 	}
-	s := openWith(t, Options{FS: memclone.Crash(fs, vfs.CrashCloneCfg{}), SmallPieces: true})
+	s := openWith(t, Options{FS: disk.CrashWith(fs, vfs.CrashCloneCfg{}), SmallPieces: true})
 	s.janitor.stop()
 	x := s.eng.Load().index
 	segments := x.TestHooks().Stats().Segments

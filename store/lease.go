@@ -7,11 +7,11 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/internal/codec/clock"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -121,7 +121,7 @@ func (s *Store) countLeases(t *leasetable.Table, onDisk int64) {
 	t.FromGrant.Store(int64(t.GrantedLeases()))
 	t.OnDisk.Store(onDisk)
 	if own := s.opts.Limits; own != nil {
-		own.Promised.Store(margin.Promised(t.Granted()))
+		own.Promised.Store(disk.Promised(t.Granted()))
 	}
 }
 

@@ -11,7 +11,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/replkv/replkv/internal/base/memclone"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
@@ -59,7 +58,7 @@ func TestMemoOutlivesItsState(t *testing.T) {
 		wantFilter(t, to.s, 6000)
 
 		crashed := &loader{tb: t}
-		crashed.open(Options{FS: memclone.Crash(fs, vfs.CrashCloneCfg{})})
+		crashed.open(Options{FS: disk.CrashWith(fs, vfs.CrashCloneCfg{})})
 		defer crashed.s.Close()
 		if synctest.Wait(); crashed.s.eng.Load().index.TestHooks().Stats().SurveyedKeys > 5000 {
 			t.Error("there was a survey after the crash")

@@ -9,15 +9,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/cockroachdb/pebble/v2"
-
-	"github.com/replkv/replkv/internal/base/memclone"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/testkit/kvmodel"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/internal/row"
 )
 
@@ -505,7 +504,7 @@ func runHistory(t *testing.T, rng *rand.Rand, sc *script, check func(s *Store, m
 				t.Fatalf("after Close the applied index is %d, want %d", durable, next)
 			}
 		case 3: // crash: lose unsynced data, then apply it again
-			fs = memclone.Crash(fs, vfs.CrashCloneCfg{UnsyncedDataPercent: rng.IntN(101), RNG: rng})
+			fs = disk.CrashWith(fs, vfs.CrashCloneCfg{UnsyncedDataPercent: rng.IntN(101), RNG: rng})
 			s.Close()
 			s = openLimited(t, fs, modelLimits())
 			at := s.State().Index

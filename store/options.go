@@ -7,7 +7,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv/internal/base/failing"
-	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/internal/index"
 )
@@ -38,7 +37,7 @@ type Options struct {
 	OnBackground func(what string, err error)
 
 	// Limits, if set, make the store keep to its quota and to the disk's reserve of free space.
-	Limits *margin.Limits
+	Limits *disk.SpaceLimits
 
 	// SmallPieces is for tests. It makes the store keep little in memory and remove history in small
 	// pieces, so that a few hundred writes exercise the same code paths as a million.

@@ -5,7 +5,6 @@ import (
 	"math"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/internal/index"
@@ -58,7 +57,7 @@ func (s *Store) room(e *database, opened time.Time) index.Room {
 	}
 	if bytes := diskOf(s.opts.FS, s.dir); bytes.Total > 0 {
 		free := bytes.Free - own.Promised.Load()
-		r.Free, r.Spare = free-e.Unflushed()-margin.Last, free-margin.Reserve(bytes.Total)
+		r.Free, r.Spare = free-e.Unflushed()-disk.LastMargin, free-disk.Reserve(bytes.Total)
 	}
 	return r
 }

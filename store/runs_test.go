@@ -16,7 +16,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/replkv/replkv/internal/base/memclone"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/testkit/interrupt"
 	"github.com/replkv/replkv/internal/testkit/sweep"
@@ -355,7 +354,7 @@ func TestMemoKnowsMovedKeys(t *testing.T) {
 			t.Fatal("nothing has moved", err)
 		}
 		crashed := &loader{tb: t}
-		crashed.open(Options{FS: memclone.Crash(fs, vfs.CrashCloneCfg{})})
+		crashed.open(Options{FS: disk.CrashWith(fs, vfs.CrashCloneCfg{})})
 		defer crashed.s.Close()
 		wantFilter(t, crashed.s, 6000)
 	})

@@ -10,7 +10,7 @@ import (
 // run may do that.
 func TestYieldsGoThroughBusy(t *testing.T) {
 	for _, p := range repository(t) {
-		if p.in("internal/base/busy", "internal/base/memclone", "internal/testkit", "tests", "examples") {
+		if p.in("internal/base/busy", "store/disk", "internal/testkit", "tests", "examples") {
 			continue
 		}
 		for _, f := range p.files {

@@ -17,7 +17,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv/kv"
-	"github.com/replkv/replkv/store/internal/blocksum"
 )
 
 // ForEngine wraps fs for the engine in dir. It works around the following problems in Pebble
@@ -59,7 +58,7 @@ import (
 //     delayed by 10 ms. replkv does not call it, because it delays the retries instead.
 //
 //   - Pebble takes many seconds to report a large block whose checksum is wrong. Reads therefore
-//     check such a block first; see package blocksum.
+//     check such a block first; see package disk.
 //
 // As a result, pebble.Open may never return, in which case the directory stays locked until the
 // process exits.
@@ -199,7 +198,7 @@ func (e *forEngine) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) 
 		}
 		f = &readFile{File: f, fs: e, name: name, values: isValues(name)}
 		if slices.Contains(opts, vfs.RandomReadsOption) || slices.Contains(opts, vfs.SequentialReadsOption) { // Pebble will read blocks
-			f = blocksum.File(f)
+			f = WithBlockSums(f)
 		}
 	}
 	if !isValues(name) {

@@ -4,8 +4,6 @@ import (
 	"math/rand/v2"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-
-	"github.com/replkv/replkv/internal/base/memclone"
 )
 
 // Mem is a file system in memory that keeps track of what has been synced.
@@ -19,8 +17,8 @@ func NewMem() *Mem { return vfs.NewCrashableMem() }
 // do not affect the copy. Crash waits for a moment in which no write is in progress.
 func Crash(fs *Mem, seed uint64) *Mem {
 	rng := rand.New(rand.NewPCG(seed, 0))
-	return memclone.Crash(fs, vfs.CrashCloneCfg{UnsyncedDataPercent: rng.IntN(101), RNG: rng})
+	return CrashWith(fs, vfs.CrashCloneCfg{UnsyncedDataPercent: rng.IntN(101), RNG: rng})
 }
 
 // CrashHard is like Crash, but the copy contains only what has been synced.
-func CrashHard(fs *Mem) *Mem { return memclone.Crash(fs, vfs.CrashCloneCfg{}) }
+func CrashHard(fs *Mem) *Mem { return CrashWith(fs, vfs.CrashCloneCfg{}) }

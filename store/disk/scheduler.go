@@ -11,7 +11,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/internal/base/wait"
 )
 
@@ -24,7 +23,7 @@ import (
 type Scheduler struct {
 	*pebble.ConcurrencyLimitScheduler
 	// StepBytes is the approximate size of the tables in one step of Compact. It must not grow with the state,
-	// because the reserve of free space has to cover a step. 0 means margin.LargestStep.
+	// because the reserve of free space has to cover a step. 0 means LargestStep.
 	StepBytes int64
 
 	ctx     context.Context // canceled by Stop
@@ -143,7 +142,7 @@ func (s *Scheduler) steps(from, to []byte) (ends [][]byte, err error) {
 	}
 	tables := slices.Concat(levels...)
 	slices.SortFunc(tables, func(a, b pebble.SSTableInfo) int { return bytes.Compare(a.Smallest.UserKey, b.Smallest.UserKey) })
-	size, step := uint64(0), uint64(cmp.Or(s.StepBytes, margin.LargestStep))
+	size, step := uint64(0), uint64(cmp.Or(s.StepBytes, LargestStep))
 	for _, t := range tables {
 		if first := t.Smallest.UserKey; size >= step && bytes.Compare(from, first) < 0 && bytes.Compare(first, to) < 0 {
 			ends, from, size = append(ends, first), first, 0

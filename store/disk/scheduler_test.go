@@ -12,14 +12,13 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 // TestCompactWorksInSteps checks that no single compaction rewrites most of the range.
 func TestCompactWorksInSteps(t *testing.T) {
 	sweep.Heavy(t)
-	const total, size = 6 * margin.LargestStep, 16 << 10
+	const total, size = 6 * LargestStep, 16 << 10
 	check := func(err error) {
 		t.Helper()
 		if err != nil {

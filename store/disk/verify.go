@@ -10,8 +10,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable/block"
 	"github.com/cockroachdb/pebble/v2/sstable/colblk"
 	"github.com/cockroachdb/pebble/v2/vfs"
-
-	"github.com/replkv/replkv/store/internal/blocksum"
 )
 
 // NeededBy returns a function that reports whether a copy of db needs a file from its directory. The
@@ -43,7 +41,7 @@ func Verify(fs vfs.FS, name string) error {
 	if err != nil {
 		return err
 	}
-	r, err := sstable.NewSimpleReadable(blocksum.File(f))
+	r, err := sstable.NewSimpleReadable(WithBlockSums(f))
 	if err != nil {
 		f.Close()
 		return err

@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/replkv/replkv/internal/base/memclone"
+	"github.com/replkv/replkv/store/disk"
 )
 
 // faultFS makes write operations fail with EIO, beginning with operation failAt. While hang is set,
@@ -86,5 +86,5 @@ func (f *faultFile) SyncData() error {
 }
 
 func crashClone(fs *vfs.MemFS, seed uint64) *vfs.MemFS {
-	return memclone.Crash(fs, vfs.CrashCloneCfg{UnsyncedDataPercent: int(seed % 101), RNG: rand.New(rand.NewPCG(seed, 1))})
+	return disk.CrashWith(fs, vfs.CrashCloneCfg{UnsyncedDataPercent: int(seed % 101), RNG: rand.New(rand.NewPCG(seed, 1))})
 }

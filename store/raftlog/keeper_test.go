@@ -13,7 +13,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/base/memclone"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
 	"github.com/replkv/replkv/store/raftlog"
@@ -57,7 +56,7 @@ func TestFloorFollows(t *testing.T) {
 		var applied atomic.Uint64
 		mem := disk.NewMem()
 		fs := faultfs.New(mem)
-		crashed := func() raftlog.FloorState { return floorOf(t, memclone.Crash(mem, vfs.CrashCloneCfg{})) }
+		crashed := func() raftlog.FloorState { return floorOf(t, disk.CrashWith(mem, vfs.CrashCloneCfg{})) }
 		g := keeping(t, raft.NewInmemStore(), fs, &applied)
 		if problem, err := g.CheckFloor(); problem != "" || err != nil || g.BelowFloor() {
 			t.Fatal(problem, err)
@@ -136,7 +135,7 @@ func TestFloorLowered(t *testing.T) {
 	} {
 		c.want.Term, c.want.Applied = 2, 20
 		store.deleting = func() {
-			if got := floorOf(t, memclone.Crash(mem, vfs.CrashCloneCfg{})); got != c.want {
+			if got := floorOf(t, disk.CrashWith(mem, vfs.CrashCloneCfg{})); got != c.want {
 				t.Errorf("before the deletion of %d-%d: %+v, want %+v", c.low, c.high, got, c.want)
 			}
 		}

@@ -15,7 +15,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/base/memclone"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
@@ -100,7 +99,7 @@ func TestBallastSuffices(t *testing.T) {
 				noErrors(t, err)
 			}
 			time.Sleep(2 * time.Second) // the file is fitted once a second
-			after, fs := newSharedDisk(memclone.Crash(d.mem, vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rand.New(rand.NewPCG(0, 0))}))
+			after, fs := newSharedDisk(disk.CrashWith(d.mem, vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rand.New(rand.NewPCG(0, 0))}))
 			noErrors(t, db.Close())
 
 			after.left.Store(after.used("data"))

@@ -16,7 +16,6 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/archive"
-	"github.com/replkv/replkv/internal/base/memclone"
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/testkit/membucket"
 	"github.com/replkv/replkv/internal/upkeep/catalog"
@@ -124,7 +123,7 @@ func wantReplacedCopy(t *testing.T, mem *disk.Mem, key string) {
 	if len(paths) != 1 {
 		t.Fatalf("the directory has the copies %q, want one", paths)
 	}
-	wantKeys(t, openSingle(t, hook.WithEdges(replkv.Config{Dir: paths[0]}, hook.Edges{FS: memclone.Crash(mem, vfs.CrashCloneCfg{})})), key)
+	wantKeys(t, openSingle(t, hook.WithEdges(replkv.Config{Dir: paths[0]}, hook.Edges{FS: disk.CrashWith(mem, vfs.CrashCloneCfg{})})), key)
 }
 
 // The names of the objects say that the successor has all writes, but its base is damaged.
@@ -235,7 +234,7 @@ func TestReplacedDirectoryKeepsItsOtherWrites(t *testing.T) {
 			mem := disk.NewMem()
 			here := hook.WithEdges(withoutDisk(way), hook.Edges{FS: mem})
 			runOnce(t, here, "first")
-			twin := hook.WithEdges(withoutDisk(b), hook.Edges{FS: memclone.Crash(mem, vfs.CrashCloneCfg{})})
+			twin := hook.WithEdges(withoutDisk(b), hook.Edges{FS: disk.CrashWith(mem, vfs.CrashCloneCfg{})})
 			way.noLog.Store(true) // if the entries of this start arrived, the twin would begin a branch
 			db := openSingle(t, here)
 			way.cut.Store(true)

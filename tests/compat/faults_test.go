@@ -16,7 +16,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/base/memclone"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store"
@@ -79,7 +78,7 @@ func TestCrashDuringConversion(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			left[fmt.Sprintf("power/%03d", o.N)] = disk.Crash(mem, uint64(o.N))
-			left[fmt.Sprintf("kill/%03d", o.N)] = memclone.Crash(mem, vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rand.New(rand.NewPCG(1, 1))})
+			left[fmt.Sprintf("kill/%03d", o.N)] = disk.CrashWith(mem, vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rand.New(rand.NewPCG(1, 1))})
 		}
 		return nil
 	})

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/internal/testkit/sweep"
+	"github.com/replkv/replkv/store/disk"
 )
 
 // These tests delete long keys faster than Pebble can compact their rows.
@@ -126,8 +126,8 @@ func besideSlowCompactions(t *testing.T, ttl time.Duration, deleteSome func(w *w
 			w.sleep(20 * time.Second)
 		}
 		// The store may recover from that, but only by chance.
-		if least := w.disks[0].usage()["(least free)"] << 10; least <= 2*margin.Last {
-			w.Errorf("a compaction has run out of room: %d bytes were free, want more than %d", least, 2*margin.Last)
+		if least := w.disks[0].usage()["(least free)"] << 10; least <= 2*disk.LastMargin {
+			w.Errorf("a compaction has run out of room: %d bytes were free, want more than %d", least, 2*disk.LastMargin)
 		}
 	})
 }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/replkv/replkv/internal/base/memclone"
 	"github.com/replkv/replkv/store/disk"
 )
 
@@ -49,7 +48,7 @@ func (d *smallDisk) killed() *smallDisk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	next := &smallDisk{total: d.total, free: d.free, least: d.least, names: map[string]*inode{},
-		Mem: memclone.Crash(d.Mem, vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rand.New(rand.NewPCG(0, 0))})}
+		Mem: disk.CrashWith(d.Mem, vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rand.New(rand.NewPCG(0, 0))})}
 	copies := map[*inode]*inode{}
 	for name, n := range d.names {
 		if copies[n] == nil {

@@ -7,7 +7,6 @@ import (
 	"regexp"
 	"strconv"
 
-	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
 )
@@ -39,7 +38,7 @@ func (d *Dir) Room() (Room, bool) { return d.cfg.room() }
 func (c *Config) room() (Room, bool) {
 	bytes, inodes := disk.Limits(c.FS, c.Dir)
 	return Room{
-		Supply{bytes, margin.Reserve(bytes.Total), min(bytes.Total/10, 128<<20)},
+		Supply{bytes, disk.Reserve(bytes.Total), min(bytes.Total/10, 128<<20)},
 		Supply{inodes, min(inodes.Total/4, 1024), min(inodes.Total/10, 32)},
 	}, bytes.Total > 0 || inodes.Total > 0
 }
@@ -68,7 +67,7 @@ func (d *Dir) StateBytes() int64 {
 
 // limited makes a state keep to the reserve and the quota when it copies its own rows.
 func (c *Config) limited(o store.Options) store.Options {
-	o.Limits = &margin.Limits{Quota: c.Quota}
+	o.Limits = &disk.SpaceLimits{Quota: c.Quota}
 	return o
 }
 
@@ -76,7 +75,7 @@ func (c *Config) limited(o store.Options) store.Options {
 // follow the checks that the directory is this member's. store.Open deletes the temporary files of the state.
 func (c *Config) makeRoom() error {
 	r, _ := c.room()
-	if r.Total > 0 && r.Total < margin.SmallestDisk-margin.SmallestDisk/4 { // the file system takes a part for itself
+	if r.Total > 0 && r.Total < disk.SmallestDisk-disk.SmallestDisk/4 { // the file system takes a part for itself
 		c.Logger.Warn("the disk is smaller than 64 MiB, so the store may stop when it is full", "bytes", r.Total)
 	}
 	if r.Free < r.Reserve || r.Inodes.Free < r.Inodes.Reserve {

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
@@ -51,7 +50,7 @@ type intake struct {
 func (r Room) lacks(grade condition.Grade, fetched bool, o offer) disk.Resource {
 	bytes, inodes := r.Ballast, r.Inodes.Ballast
 	if fetched || o.state || grade.MayApply() {
-		bytes, inodes = margin.Of(r.Total), inodes/2
+		bytes, inodes = disk.Margin(r.Total), inodes/2
 	}
 	switch {
 	case !grade.NeedsRepair():

@@ -5,9 +5,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/disk"
 )
 
 // This file has the rule that says whether the disk has room for an operation.
@@ -141,7 +141,7 @@ func (b *budget) reserveLocked(c *Reservation, n need) (ok bool, retry <-chan st
 // reserveBeyondLocked is like reserveLocked, for a write that only the leader may refuse. It limits
 // how much is in progress until the leader's answer is known.
 func (b *budget) reserveBeyondLocked(c *Reservation, n need) (ok bool, retry <-chan struct{}) {
-	if onPeers, _ := b.limit.fits(c, n); !onPeers || b.reserved-b.released-c.bytes > margin.Step(b.disk.Total) {
+	if onPeers, _ := b.limit.fits(c, n); !onPeers || b.reserved-b.released-c.bytes > disk.Step(b.disk.Total) {
 		return false, b.nextMeasurementLocked()
 	}
 	b.addLocked(c, n)
@@ -178,7 +178,7 @@ func (b *budget) fits(free, bytes int64, deletes bool) (fits, deep bool) {
 	case free-bytes >= reserve-reserve/4:
 		return deletes || free >= reserve, false
 	case deletes:
-		return b.deep+bytes <= free-bytes-margin.Last/2, true
+		return b.deep+bytes <= free-bytes-disk.LastMargin/2, true
 	}
 	return false, false
 }

@@ -6,8 +6,8 @@ import (
 	"sort"
 	"sync"
 
-	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/raftlog"
 )
 
@@ -163,7 +163,7 @@ func (q *Quota) dropMissedLocked(keep uint64) bool {
 	durable := func() (uint64, error) { return m.end, nil }
 	var err error
 	for left := q.cfg.Dir.Log.BytesFrom(m.begin); m.begin < keep && err == nil; {
-		left -= 2 * margin.LargestStep
+		left -= 2 * disk.LargestStep
 		m.begin = keep
 		if left > 0 {
 			m.begin = min(keep, q.tailStart(left, math.MaxUint64))

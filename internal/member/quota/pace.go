@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/margin"
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/store/disk"
 )
 
 // This file keeps deletions from outrunning Pebble's compactions on a nearly full disk. Their rows
@@ -77,7 +77,7 @@ func (q *Quota) outrunsCompactions(bytes int64) bool {
 func (b *budget) leavesRoomToCompact(backlog, bytes int64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	step := margin.Step(b.disk.Total)
+	step := disk.Step(b.disk.Total)
 	if b.disk.Total == 0 || backlog <= 2*step { // one memtable is no backlog
 		return true
 	}
@@ -85,5 +85,5 @@ func (b *budget) leavesRoomToCompact(backlog, bytes int64) bool {
 	// The level below level 0 is copied too. Besides its 4 steps, it may still have the previous
 	// backlog. And a second compaction may have begun before the disk was nearly full.
 	copied := 3*(backlog+bytes) + 4*step
-	return copied <= free-2*margin.Last
+	return copied <= free-2*disk.LastMargin
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/replkv/replkv/internal/base/memclone"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
@@ -109,7 +108,7 @@ func TestCrashAfter(t *testing.T) {
 		mem := disk.NewMem()
 		fs := faultfs.New(mem)
 		var after *disk.Mem
-		fs.CrashAfter(n, func() { after = memclone.Crash(mem, vfs.CrashCloneCfg{}) })
+		fs.CrashAfter(n, func() { after = disk.CrashWith(mem, vfs.CrashCloneCfg{}) })
 		check(t, disk.WriteFile(fs, "f", []byte("one"))) // create, write, sync, rename, sync dir
 		if !fs.Crashed() {
 			t.Fatalf("no crash after %d of %d operations", n, fs.Ops())
@@ -171,7 +170,7 @@ func TestLie(t *testing.T) {
 		if !crashed {
 			t.Error("a skipped operation was not counted")
 		}
-		if got := content(t, memclone.Crash(mem, vfs.CrashCloneCfg{}), "f"); got != "" {
+		if got := content(t, disk.CrashWith(mem, vfs.CrashCloneCfg{}), "f"); got != "" {
 			t.Errorf("kind %#x: %q was synced although the sync was skipped", kind, got)
 		}
 		if got := content(t, fs, "f"); got != "one" {

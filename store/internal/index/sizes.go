@@ -8,7 +8,7 @@ type Options struct {
 	// LaterCacheBytes is the cache size of another store that will open this state later, or 0. The
 	// Bloom filter is sized for that store.
 	LaterCacheBytes int64
-	// Step is the unit in which the emergency reserve of a small disk is shared out (margin.Step),
+	// Step is the unit in which the emergency reserve of a small disk is shared out (disk.Step),
 	// or 0 on a large disk. It lowers the size of segments, and the amount of index rows that may
 	// wait in memory.
 	Step int64

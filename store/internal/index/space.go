@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/margin"
+	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/internal/engine"
 	"github.com/replkv/replkv/store/internal/row"
 )
@@ -110,7 +110,7 @@ const maxTombstoneBytes = 128 << 10
 // written.
 func (x *Index) dropAllDeleted(ctx context.Context, watermark uint64) error {
 	fits := func() error {
-		room := Room{Free: x.room().Free - 2*margin.Last} // the compaction needs the rest
+		room := Room{Free: x.room().Free - 2*disk.LastMargin} // the compaction needs the rest
 		return room.mayFree(x.tombstones + maxTombstoneBytes)
 	}
 	x.tombstones = max(x.tombstones, x.eng.Uncompacted()) // that compaction copies these rows too

@@ -10,7 +10,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/base/memclone"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
 )
@@ -67,7 +66,7 @@ func afterCrash(mem *disk.Mem, f fate, d *dice) *disk.Mem {
 	if f == unplugged || f == destroyed {
 		kept = d.intN(101)
 	}
-	return memclone.Crash(mem, vfs.CrashCloneCfg{UnsyncedDataPercent: kept, RNG: rand.New(d.fork())})
+	return disk.CrashWith(mem, vfs.CrashCloneCfg{UnsyncedDataPercent: kept, RNG: rand.New(d.fork())})
 }
 
 // mayFail spares the files of the live engine. After an error, calls wait for its mutex for good, which would stop

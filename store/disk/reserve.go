@@ -1,11 +1,12 @@
-// Package margin says how much of a disk stays free.
-package margin
+package disk
 
 import "sync/atomic"
 
-// Of returns what a repair or a snapshot leaves free of a disk of total bytes, so that the member
+// This file says how much of a disk stays free.
+
+// Margin returns what a repair or a snapshot leaves free of a disk of total bytes, so that the member
 // can still store its term and its vote: a twentieth, but at most 16 MiB.
-func Of(total int64) int64 { return min(total/20, 16<<20) }
+func Margin(total int64) int64 { return min(total/20, 16<<20) }
 
 // Reserve returns how much of a disk must be free for a store to grow: a quarter, but at most
 // 512 MiB.
@@ -14,8 +15,8 @@ func Reserve(total int64) int64 { return min(total/4, 512<<20) }
 // SmallestDisk is the smallest disk whose reserve covers all writers.
 const SmallestDisk = 64 << 20
 
-// Steps is the size of the reserve, in units of Step.
-const Steps = 32
+// ReserveSteps is the size of the reserve, in units of Step.
+const ReserveSteps = 32
 
 // LargestStep is the Step of a disk of 2 GiB or more.
 const LargestStep = 16 << 20
@@ -27,16 +28,16 @@ func Step(total int64) int64 {
 	if total == 0 {
 		return LargestStep
 	}
-	return max(Reserve(total), Reserve(SmallestDisk)) / Steps
+	return max(Reserve(total), Reserve(SmallestDisk)) / ReserveSteps
 }
 
-// Last is what the collector leaves free. Deletions leave half of it, for the entries that are
+// LastMargin is what the collector leaves free. Deletions leave half of it, for the entries that are
 // never refused, votes and manifests. Compactions leave twice as much, because a deletion may be in
 // progress.
-const Last = 1 << 20
+const LastMargin = 1 << 20
 
-// Limits make a store keep to the reserve and to its quota from its start.
-type Limits struct {
+// SpaceLimits make a store keep to the reserve and to its quota from its start.
+type SpaceLimits struct {
 	Quota    int64        // 0 means none
 	Promised atomic.Int64 // the store keeps the result of the function Promised here
 }
