@@ -37,7 +37,8 @@ func (s Slots) Take(ctx, limit context.Context) error {
 	return nil
 }
 
-func (s Slots) release() {
+// Release gives back a slot from Take.
+func (s Slots) Release() {
 	if s != nil {
 		<-s
 	}
@@ -61,7 +62,7 @@ func OffloadLong[T any](ctx, limit context.Context, p *Pool, slots Slots, fn fun
 	}
 	value, err := Offload(ctx, limit, p, func() (T, error) {
 		var held Slots
-		defer func() { held.release() }()
+		defer func() { held.Release() }()
 		return fn(func() error {
 			if held == nil {
 				select {
@@ -82,6 +83,3 @@ func OffloadLong[T any](ctx, limit context.Context, p *Pool, slots Slots, fn fun
 	}
 	return value, err
 }
-
-// Release gives back a slot from Take.
-func (s Slots) Release() { <-s }

@@ -46,11 +46,11 @@ func OffloadInSlot[T any](ctx, limit context.Context, p *Pool, slots Slots, fn f
 	done := make(chan struct{})
 	job := func() {
 		value, err = fn()
-		slots.release()
+		slots.Release()
 		close(done)
 	}
 	if over(ctx, limit) || !p.start(ctx, limit, job) {
-		slots.release()
+		slots.Release()
 		return none, cause(ctx, limit)
 	}
 	select {
