@@ -12,7 +12,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/base/input"
-	"github.com/replkv/replkv/internal/base/mount"
+	"github.com/replkv/replkv/internal/serve/web"
 	"github.com/replkv/replkv/internal/upkeep/inventory"
 	"github.com/replkv/replkv/queue"
 )
@@ -68,7 +68,7 @@ func New(db *replkv.DB, o Options) http.Handler {
 		}
 		mux.Handle("GET "+path, h)
 	}
-	return secure(mount.Anywhere(mux))
+	return secure(web.MountAnywhere(mux))
 }
 
 // keysOff says how to get the tabs that show data.

@@ -12,9 +12,9 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
-	"github.com/replkv/replkv/store/internal/gate"
 	"github.com/replkv/replkv/store/raftlog"
 )
 
@@ -28,7 +28,7 @@ var (
 type Log struct {
 	opts Options
 	file *file      // set by Open and never changed
-	gate *gate.Gate // counts the calls that are using file
+	gate *wait.Gate // counts the calls that are using file
 
 	closeOnce sync.Once
 	closeErr  error
@@ -54,7 +54,7 @@ type Log struct {
 // kv.ErrCorrupt or kv.ErrFormatTooNew. If another program wrote raft.db, Open returns
 // kv.ErrCorrupt.
 func Open(dir string, o Options) (*Log, error) {
-	l := &Log{opts: o.withDefaults(), gate: gate.New()}
+	l := &Log{opts: o.withDefaults(), gate: wait.NewGate()}
 	if err := l.open(dir); err != nil {
 		return nil, fmt.Errorf("open bolt raft log: %w", err)
 	}

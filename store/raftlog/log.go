@@ -14,9 +14,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
-	"github.com/replkv/replkv/store/internal/gate"
 )
 
 var (
@@ -38,7 +38,7 @@ type Log struct {
 	lock   io.Closer // lock on dir
 	failed *failure
 	worker *worker    // runs all writes
-	gate   *gate.Gate // counts the calls that are using files
+	gate   *wait.Gate // counts the calls that are using files
 	spares []string   // names of files to reuse; used only by the worker
 
 	// wroteStable is true once writeStable has synced all stable values. Only the worker uses it.
@@ -72,7 +72,7 @@ type Log struct {
 func Open(dir string, o Options) (*Log, error) {
 	o = o.withDefaults()
 	dir = disk.Resolve(o.FS, dir)
-	l := &Log{opts: o, dir: dir, gate: gate.New(), released: make(chan struct{}), failed: newFailure(o.Logger, o.OnFatal)}
+	l := &Log{opts: o, dir: dir, gate: wait.NewGate(), released: make(chan struct{}), failed: newFailure(o.Logger, o.OnFatal)}
 	l.frames = make(chan []byte, 1)
 	l.mu.tail.limit = o.CacheBytes
 	err := disk.MkdirAll(o.FS, dir)

@@ -1,4 +1,4 @@
-// Package gate guards the port of a member that has a secret. Holders of the secret may do
+// Package wait guards the port of a member that has a secret. Holders of the secret may do
 // everything there. The holder of a credential may do what it grants, until it expires or its name
 // is refused.
 package gate

@@ -1,6 +1,4 @@
-// Package arrival counts the bytes of the transfers that bring a member a whole state, for its
-// verdict and its log.
-package arrival
+package store
 
 import (
 	"fmt"
@@ -13,57 +11,60 @@ import (
 	"github.com/replkv/replkv/internal/base/input"
 )
 
-// logEvery is the least time between two lines about a transfer. A shorter transfer logs nothing.
-const logEvery = 5 * time.Second
+// This file counts the bytes of the transfers that bring a member a whole state, for its
+// verdict and its log.
 
-// Source says where the bytes of a transfer come from.
-type Source string
+// transferLogInterval is the least time between two lines about a transfer. A shorter transfer logs nothing.
+const transferLogInterval = 5 * time.Second
+
+// TransferSource says where the bytes of a transfer come from.
+type TransferSource string
 
 // These are the sources.
 const (
-	Member  Source = "another member"
-	Archive Source = "the archive"
+	FromMember  TransferSource = "another member"
+	FromArchive TransferSource = "the archive"
 )
 
-// Report describes a running transfer. The zero value means that there is none.
-type Report struct {
-	From                  Source
+// TransferReport describes a running transfer. The zero value means that there is none.
+type TransferReport struct {
+	From                  TransferSource
 	DoneBytes, TotalBytes int64
 }
 
 // String returns a text such as "1.2 GiB of 3.9 GiB from the archive".
-func (r Report) String() string {
+func (r TransferReport) String() string {
 	return fmt.Sprintf("%s of %s from %s", input.FormatBytes(r.DoneBytes), input.FormatBytes(r.TotalBytes), r.From)
 }
 
-// Meter lists the running transfers of a member. It is safe for concurrent use.
-type Meter struct {
+// TransferMeter lists the running transfers of a member. It is safe for concurrent use.
+type TransferMeter struct {
 	log *slog.Logger
 
 	mu      sync.Mutex  // protects running and the fields of its transfers
 	running []*Transfer // the oldest first; a repair and a snapshot may overlap
 }
 
-// NewMeter returns a Meter that logs long transfers to log.
-func NewMeter(log *slog.Logger) *Meter { return &Meter{log: log} }
+// NewTransferMeter returns a Meter that logs long transfers to log.
+func NewTransferMeter(log *slog.Logger) *TransferMeter { return &TransferMeter{log: log} }
 
 // Report describes the oldest running transfer.
-func (m *Meter) Report() Report {
+func (m *TransferMeter) Report() TransferReport {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if len(m.running) == 0 {
-		return Report{}
+		return TransferReport{}
 	}
 	return m.running[0].report
 }
 
 // Begin lists a transfer until the caller calls End. start.DoneBytes is what an earlier attempt
 // has left. A nil Meter returns a nil Transfer, which counts nothing.
-func (m *Meter) Begin(start Report) *Transfer {
+func (m *TransferMeter) Begin(start TransferReport) *Transfer {
 	if m == nil {
 		return nil
 	}
-	t := &Transfer{meter: m, report: start, logDue: time.Now().Add(logEvery)}
+	t := &Transfer{meter: m, report: start, logDue: time.Now().Add(transferLogInterval)}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.running = append(m.running, t)
@@ -72,8 +73,8 @@ func (m *Meter) Begin(start Report) *Transfer {
 
 // Transfer is one attempt to receive a state.
 type Transfer struct {
-	meter  *Meter
-	report Report
+	meter  *TransferMeter
+	report TransferReport
 	logDue time.Time
 }
 
@@ -93,11 +94,11 @@ func (t *Transfer) Reader(r io.Reader) io.Reader {
 	if t == nil {
 		return r
 	}
-	return &reader{inner: r, transfer: t}
+	return &meteredReader{inner: r, transfer: t}
 }
 
 // add counts n more bytes. It returns true if the caller should log the report.
-func (t *Transfer) add(n int) (_ Report, due bool) {
+func (t *Transfer) add(n int) (_ TransferReport, due bool) {
 	t.meter.mu.Lock()
 	defer t.meter.mu.Unlock()
 	// An object in an archive may be longer than its listing said.
@@ -106,20 +107,20 @@ func (t *Transfer) add(n int) (_ Report, due bool) {
 	if n == 0 || now.Before(t.logDue) {
 		return t.report, false
 	}
-	t.logDue = now.Add(logEvery)
+	t.logDue = now.Add(transferLogInterval)
 	return t.report, true
 }
 
-type reader struct {
+type meteredReader struct {
 	inner    io.Reader
 	transfer *Transfer
 }
 
-func (r *reader) Read(p []byte) (int, error) {
+func (r *meteredReader) Read(p []byte) (int, error) {
 	n, err := r.inner.Read(p)
 	if report, due := r.transfer.add(n); due {
 		attrs := []any{"progress", report.String()}
-		if report.From == Member {
+		if report.From == FromMember {
 			attrs = append(attrs, "limit", "the sender's Config.SnapshotRateBytes (--snapshot-rate)")
 		}
 		r.transfer.meter.log.Info("receiving the state", attrs...)

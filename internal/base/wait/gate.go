@@ -1,7 +1,8 @@
-// Package gate counts the calls that are using an engine, so that the engine can be closed safely.
-package gate
+package wait
 
 import "sync"
+
+// This file counts the calls that are using an engine, so that the engine can be closed safely.
 
 // Gate counts the calls that are using an engine, so that it is not closed until they have
 // returned. Pebble panics if it is used after Close, and bolt unmaps its memory immediately.
@@ -14,8 +15,8 @@ type Gate struct {
 	idle chan struct{} // closed once the gate is closed and no calls remain
 }
 
-// New returns an open gate.
-func New() *Gate { return &Gate{idle: make(chan struct{})} }
+// NewGate returns an open gate.
+func NewGate() *Gate { return &Gate{idle: make(chan struct{})} }
 
 // Enter reports whether the gate is open. If it returns true, the caller must call Leave.
 func (g *Gate) Enter() bool {

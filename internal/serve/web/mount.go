@@ -1,5 +1,4 @@
-// Package mount lets applications serve replkv's HTTP handlers below any path.
-package mount
+package web
 
 import (
 	"net/http"
@@ -8,9 +7,11 @@ import (
 	"strings"
 )
 
-// Anywhere makes mux work behind http.StripPrefix, whether or not the prefix ends with a slash.
+// This file lets applications serve replkv's HTTP handlers below any path.
+
+// MountAnywhere makes mux work behind http.StripPrefix, whether or not the prefix ends with a slash.
 // By itself, a ServeMux redirects to paths without the prefix.
-func Anywhere(mux *http.ServeMux) http.Handler {
+func MountAnywhere(mux *http.ServeMux) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rest := r.URL.EscapedPath()
 		whole, err := url.ParseRequestURI(r.RequestURI)
