@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/replkv/replkv/concurrency"
-	"github.com/replkv/replkv/internal/base/backlog"
+	"github.com/replkv/replkv/internal/base/asynclog"
 )
 
 // A program whose lock may be lost has lossTime to exit, and killTime to die after it is killed. Both fit into the margin.
@@ -61,7 +61,7 @@ replkv is paused, or if the lease is revoked.`,
 			program := exec.Command(args[1], args[2:]...)
 			program.Env = append(os.Environ(), fmt.Sprintf("REPLKV_LOCK_TOKEN=%d", lock.Token()))
 			program.Stdin, program.Stdout, program.Stderr = os.Stdin, a.out, a.err
-			a.err = backlog.NewWriter(a.err) // the program may have filled the pipe
+			a.err = asynclog.NewWriter(a.err) // the program may have filled the pipe
 			err = supervise(ctx, program, lock)
 			a.release(ctx, lock, db.timeout)
 			return err

@@ -6,12 +6,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/replkv/replkv/internal/base/release"
+	"github.com/replkv/replkv/internal/base/version"
 )
 
 // addVersion adds the flag --version and the command version.
 func (a *app) addVersion(root *cobra.Command) {
-	root.Version = release.Version()
+	root.Version = version.String()
 	root.AddCommand(&cobra.Command{
 		Use:     "version",
 		Short:   "Print the version of this program",

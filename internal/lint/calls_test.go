@@ -89,7 +89,7 @@ func used(n ast.Node, names map[string]string) (from, name string) {
 	return "", ""
 }
 
-var version = regexp.MustCompile(`^v[0-9]+$`)
+var majorVersion = regexp.MustCompile(`^v[0-9]+$`)
 
 // importNames maps the names of a file's imports to their paths.
 func importNames(f *ast.File) map[string]string {
@@ -100,7 +100,7 @@ func importNames(f *ast.File) map[string]string {
 			continue
 		}
 		name := path.Base(from)
-		if version.MatchString(name) {
+		if majorVersion.MatchString(name) {
 			name = path.Base(path.Dir(from))
 		}
 		if i.Name != nil {

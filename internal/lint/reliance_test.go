@@ -9,14 +9,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/replkv/replkv/internal/member/linked"
+	"github.com/replkv/replkv/internal/base/version"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
 func TestTestedVersions(t *testing.T) {
-	for module, version := range linked.Tested {
+	for module, version := range version.Tested {
 		if !strings.Contains(readFile(t, "go.mod"), "\t"+module+" "+version+"\n") {
-			t.Errorf("package linked calls %s %s tested, but go.mod has another version", module, version)
+			t.Errorf("package version calls %s %s tested, but go.mod has another version", module, version)
 		}
 	}
 }

@@ -1,5 +1,5 @@
-// Package release names the version of replkv that is built into the running program.
-package release
+// Package version names the version of replkv that is built into the running program.
+package version
 
 import (
 	"cmp"
@@ -12,9 +12,9 @@ const newest = "v0.11.0"
 
 const library = "github.com/replkv/replkv"
 
-// Version returns the version that Go has recorded. A build from a clone has none, so it gets the
+// String returns the version that Go has recorded. A build from a clone has none, so it gets the
 // newest version in CHANGELOG.md, followed by the commit if that is known.
-func Version() string {
+func String() string {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return newest

@@ -1,4 +1,4 @@
-package linked
+package version
 
 import (
 	"runtime/debug"

@@ -1,9 +1,9 @@
-// Package backlog keeps a log that blocks, such as a full pipe, from stopping its callers.
+// Package asynclog keeps a log that blocks, such as a full pipe, from stopping its callers.
 //
 // While the log keeps up, a line is written before its call returns, so even a crash loses none.
 // Otherwise, lines wait in memory, in their order. A goroutine exists only while there are lines to
 // write.
-package backlog
+package asynclog
 
 import (
 	"sync"

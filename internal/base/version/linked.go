@@ -1,13 +1,14 @@
-// Package linked checks the versions of raft and Pebble in a program. replkv relies on things that
-// they do not promise, and an application's go.mod can raise them. docs/internals/dependencies.md
-// lists those things.
-package linked
+package version
 
 import (
 	"fmt"
 	"runtime/debug"
 	"strings"
 )
+
+// This file checks the versions of raft and Pebble in a program. replkv relies on things that
+// they do not promise, and an application's go.mod can raise them. docs/internals/dependencies.md
+// lists those things.
 
 // Tested has the versions in go.mod, by module.
 var Tested = map[string]string{"github.com/hashicorp/raft": "v1.7.3", "github.com/cockroachdb/pebble/v2": "v2.1.7"}
