@@ -8,10 +8,10 @@ import (
 	"syscall"
 
 	"github.com/replkv/replkv/internal/base/input"
-	"github.com/replkv/replkv/internal/base/peerlist"
-	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/membership"
+	"github.com/replkv/replkv/internal/rpc/peerlist"
+	"github.com/replkv/replkv/internal/rpc/secret"
 	"github.com/replkv/replkv/internal/serve/gate"
 )
 

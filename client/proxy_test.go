@@ -17,8 +17,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 
-	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/rpc/secret"
 	"github.com/replkv/replkv/internal/serve/service"
 	"github.com/replkv/replkv/internal/testkit/kvtest"
 	"github.com/replkv/replkv/kv"

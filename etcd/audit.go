@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/base/audit"
+	"github.com/replkv/replkv/internal/rpc/audit"
 )
 
 // This file decides which of etcd's calls appear in the audit log.

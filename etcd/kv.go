@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/base/audit"
+	"github.com/replkv/replkv/internal/rpc/audit"
 )
 
 type kvServer struct {

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/rpc/dial"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/rpc/dial"
 	"github.com/replkv/replkv/internal/upkeep/health"
 )
 

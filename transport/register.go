@@ -7,7 +7,7 @@ import (
 	pb "github.com/Jille/raft-grpc-transport/proto"
 	"google.golang.org/grpc"
 
-	"github.com/replkv/replkv/internal/base/dial"
+	"github.com/replkv/replkv/internal/rpc/dial"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport/peerpb"
 )

@@ -10,8 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/busy"
-	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/rpc/dial"
 )
 
 // Transport implements raft.Transport over gRPC. Create it with New, register it on a gRPC server,

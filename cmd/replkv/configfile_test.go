@@ -12,7 +12,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/base/input"
-	"github.com/replkv/replkv/internal/base/peerlist"
+	"github.com/replkv/replkv/internal/rpc/peerlist"
 )
 
 // configOf returns the Config that serve builds from its flags.

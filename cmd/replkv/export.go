@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/replkv/replkv/cmd/replkv/internal/records"
-	"github.com/replkv/replkv/internal/base/audit"
+	"github.com/replkv/replkv/internal/rpc/audit"
 	"github.com/replkv/replkv/kv"
 )
 

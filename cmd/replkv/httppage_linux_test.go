@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/rpc/secret"
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 

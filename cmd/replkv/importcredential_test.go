@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/rpc/secret"
 )
 
 // An import that has stopped is run again. Keys with the same lease must still share one.

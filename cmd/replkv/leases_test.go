@@ -13,8 +13,8 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/cmd/replkv/internal/records"
-	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/internal/kvimpl"
+	"github.com/replkv/replkv/internal/rpc/secret"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 )

@@ -11,7 +11,7 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/cmd/replkv/internal/records"
 	"github.com/replkv/replkv/encrypt"
-	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/rpc/secret"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/rpc/peerlist"
 	"github.com/replkv/replkv/store/disk"
 )
 

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/rpc/secret"
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 

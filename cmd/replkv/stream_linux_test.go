@@ -15,7 +15,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/rpc/secret"
 )
 
 // streamCase runs a command whose FILE is a stream in a temporary directory.

@@ -4,7 +4,7 @@ import (
 	"log/slog"
 	"os"
 
-	"github.com/replkv/replkv/internal/base/dial"
+	"github.com/replkv/replkv/internal/rpc/dial"
 )
 
 // notifySystemd reports a state such as READY=1 to systemd, if the unit has Type=notify.

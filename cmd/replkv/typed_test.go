@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/rpc/secret"
 )
 
 const pemText = "-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEIprivate\nlast==\n-----END PRIVATE KEY-----"

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/rpc/secret"
 	"github.com/replkv/replkv/internal/testkit/testcert"
 )
 

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/rpc/secret"
 	"github.com/replkv/replkv/replkvtest"
 	"github.com/replkv/replkv/transport/memnet"
 )

@@ -54,7 +54,7 @@ var importRules = []importRule{
 	},
 	{
 		why: "the decisions about a member's place must stay pure functions",
-		in:  []string{"internal/member/autopilot"}, only: []string{"std", "./kv", "./internal/base/peerlist", "./internal/member/timeouts"},
+		in:  []string{"internal/member/autopilot"}, only: []string{"std", "./kv", "./internal/rpc/peerlist", "./internal/member/timeouts"},
 	},
 	{
 		why: "store and transport lie below the parts of a member",

@@ -49,7 +49,7 @@ func TestTextsOfDependencies(t *testing.T) {
 			found("internal/member/consensus/hclog.go", `(?m)^\t"([^"]+)": +true,`, `"%s"`),
 		}},
 		{grpc, []string{".", "internal/transport", "internal/status"}, [][]string{
-			found("internal/base/dial/reason.go", `(connection error: desc = |Error while dialing: |authentication handshake failed: |rpc error: code = |server preface|`+
+			found("internal/rpc/dial/reason.go", `(connection error: desc = |Error while dialing: |authentication handshake failed: |rpc error: code = |server preface|`+
 				`stream terminated by RST_STREAM|server closed the stream without sending trailers|unexpected HTTP status code received from server: |unknown service )`, "%s"),
 		}},
 	} {

@@ -15,8 +15,8 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/concurrency"
-	"github.com/replkv/replkv/internal/base/audit"
-	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/rpc/audit"
+	"github.com/replkv/replkv/internal/rpc/secret"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/queue"
 )

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/rpc/peerlist"
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/replkvtest"
 	"github.com/replkv/replkv/store/disk"

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/rpc/secret"
 	"github.com/replkv/replkv/kv"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/client"
-	"github.com/replkv/replkv/internal/base/peerlist"
-	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/rpc/peerlist"
+	"github.com/replkv/replkv/internal/rpc/secret"
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 

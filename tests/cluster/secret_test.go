@@ -17,8 +17,8 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/client"
-	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/rpc/secret"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 )

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/internal/bridge/hook"
+	"github.com/replkv/replkv/internal/rpc/secret"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/transport/memnet"
 )

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/client"
-	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/rpc/secret"
 	"github.com/replkv/replkv/internal/testkit/process"
 	"github.com/replkv/replkv/kv"
 )

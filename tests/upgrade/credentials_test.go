@@ -28,8 +28,8 @@ import (
 	"github.com/replkv/replkv"
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/client"
-	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/internal/kvimpl"
+	"github.com/replkv/replkv/internal/rpc/secret"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 )

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/encoding/protojson"
 
-	"github.com/replkv/replkv/internal/base/audit"
+	"github.com/replkv/replkv/internal/rpc/audit"
 )
 
 // gateway returns a handler that serves etcd's API as JSON, and a function that closes it. The

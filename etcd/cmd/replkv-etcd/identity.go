@@ -12,10 +12,10 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/etcd/internal/endpoint"
 	"github.com/replkv/replkv/etcd/internal/roster"
-	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/base/quote"
-	"github.com/replkv/replkv/internal/base/secret"
 	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/rpc/peerlist"
+	"github.com/replkv/replkv/internal/rpc/secret"
 	"github.com/replkv/replkv/store/disk"
 )
 

@@ -25,10 +25,10 @@ import (
 	"github.com/replkv/replkv/etcd"
 	"github.com/replkv/replkv/etcd/internal/endpoint"
 	"github.com/replkv/replkv/etcd/internal/roster"
-	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/internal/cli"
 	"github.com/replkv/replkv/internal/member/budget"
+	"github.com/replkv/replkv/internal/rpc/dial"
 	"github.com/replkv/replkv/internal/serve/netlimit"
 )
 

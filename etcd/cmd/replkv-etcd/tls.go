@@ -16,8 +16,8 @@ import (
 	"strings"
 
 	"github.com/replkv/replkv/etcd/internal/endpoint"
-	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/rpc/dial"
 	"github.com/replkv/replkv/tlsfiles"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/replkv/replkv/etcd/internal/endpoint"
-	"github.com/replkv/replkv/internal/base/peerlist"
+	"github.com/replkv/replkv/internal/rpc/peerlist"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/etcd/internal/endpoint"
 	"github.com/replkv/replkv/internal/base/quote"
-	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/rpc/secret"
 )
 
 // Join returns the ID and the token with which a new member at urls joins the cluster of others. It

@@ -14,7 +14,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/etcd/internal/endpoint"
-	"github.com/replkv/replkv/internal/base/peerlist"
+	"github.com/replkv/replkv/internal/rpc/peerlist"
 )
 
 // The reasons for refusing a change, besides those of package replkv.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/member/timeouts"
+	"github.com/replkv/replkv/internal/rpc/peerlist"
 	"github.com/replkv/replkv/kv"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/base/dial"
+	"github.com/replkv/replkv/internal/rpc/dial"
 )
 
 // raftLogger implements hclog's interface on top of slog. It logs raft's Info messages at level

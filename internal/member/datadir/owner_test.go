@@ -3,7 +3,7 @@ package datadir
 import (
 	"testing"
 
-	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/rpc/secret"
 )
 
 func TestTokenFor(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/base/peerlist"
+	"github.com/replkv/replkv/internal/rpc/peerlist"
 	"github.com/replkv/replkv/kv"
 )
 

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/replkv/replkv/internal/base/peerlist"
 	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/internal/rpc/peerlist"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"

@@ -5,18 +5,18 @@ import (
 	"slices"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/dial"
+	"github.com/hashicorp/raft"
+
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/bridge/vacancy"
 	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/timeouts"
+	"github.com/replkv/replkv/internal/rpc/dial"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
-
-	"github.com/hashicorp/raft"
 )
 
 // This file keeps the conditions of the other members in the table of peers.

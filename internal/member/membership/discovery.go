@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/peerlist"
 	place "github.com/replkv/replkv/internal/member/autopilot"
 	"github.com/replkv/replkv/internal/member/timeouts"
+	"github.com/replkv/replkv/internal/rpc/peerlist"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 )

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/busy"
-	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/autopilot"
 	"github.com/replkv/replkv/internal/member/timeouts"
+	"github.com/replkv/replkv/internal/rpc/dial"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/replkv/replkv/internal/base/peerlist"
+	"github.com/replkv/replkv/internal/rpc/peerlist"
 	"github.com/replkv/replkv/kv"
 )
 

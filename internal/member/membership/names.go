@@ -3,8 +3,8 @@ package membership
 import (
 	"context"
 
-	"github.com/replkv/replkv/internal/base/dial"
-	"github.com/replkv/replkv/internal/base/peerlist"
+	"github.com/replkv/replkv/internal/rpc/dial"
+	"github.com/replkv/replkv/internal/rpc/peerlist"
 )
 
 // Names looks up the replicas of an application.

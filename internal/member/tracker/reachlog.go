@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/codec/wireerr"
+	"github.com/replkv/replkv/internal/rpc/dial"
 	"github.com/replkv/replkv/kv"
 )
 

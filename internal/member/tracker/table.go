@@ -13,11 +13,11 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/busy"
-	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/timeouts"
+	"github.com/replkv/replkv/internal/rpc/dial"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 )

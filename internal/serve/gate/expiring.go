@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/rpc/secret"
 )
 
 // A credential counts as in use for a little more than a day, so that the alert for a daily job

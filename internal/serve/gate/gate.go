@@ -19,8 +19,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 
-	"github.com/replkv/replkv/internal/base/audit"
-	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/rpc/audit"
+	"github.com/replkv/replkv/internal/rpc/secret"
 	"github.com/replkv/replkv/kv"
 )
 

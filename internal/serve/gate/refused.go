@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/input"
-	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/rpc/secret"
 )
 
 // readNames reads a file of names, which commas, spaces or line ends separate. A # begins a

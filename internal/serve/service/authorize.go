@@ -11,11 +11,11 @@ import (
 	"time"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/base/opkind"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/internal/member/session"
+	"github.com/replkv/replkv/internal/rpc/audit"
 	"github.com/replkv/replkv/internal/serve/leasekeys"
 	"github.com/replkv/replkv/kv"
 )

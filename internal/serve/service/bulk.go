@@ -4,10 +4,10 @@ import (
 	"context"
 	"iter"
 
-	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/base/opkind"
 	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/member/session"
+	"github.com/replkv/replkv/internal/rpc/audit"
 	"github.com/replkv/replkv/kv"
 )
 

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"unicode/utf8"
 
-	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/base/hint"
+	"github.com/replkv/replkv/internal/rpc/audit"
 	"github.com/replkv/replkv/internal/serve/room"
 	"github.com/replkv/replkv/kv"
 )

@@ -22,9 +22,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/base/audit"
 	"github.com/replkv/replkv/internal/base/hint"
 	"github.com/replkv/replkv/internal/codec/wireerr"
+	"github.com/replkv/replkv/internal/rpc/audit"
 	"github.com/replkv/replkv/internal/serve/room"
 	"github.com/replkv/replkv/internal/serve/service"
 	"github.com/replkv/replkv/kv"

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/replkv/replkv/internal/base/renewal"
+	"github.com/replkv/replkv/internal/rpc/renewal"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 )

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/failing"
-	"github.com/replkv/replkv/internal/base/renewal"
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/rpc/renewal"
 	"github.com/replkv/replkv/transport"
 )
 

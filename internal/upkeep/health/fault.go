@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/member/timeouts"
+	"github.com/replkv/replkv/internal/rpc/dial"
 	"github.com/replkv/replkv/kv"
 )
 

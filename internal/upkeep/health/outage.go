@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/replkv/replkv/internal/base/dial"
 	"github.com/replkv/replkv/internal/member/timeouts"
+	"github.com/replkv/replkv/internal/rpc/dial"
 )
 
 const (

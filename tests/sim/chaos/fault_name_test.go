@@ -10,7 +10,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/replkv/replkv/internal/base/dial"
+	"github.com/replkv/replkv/internal/rpc/dial"
 )
 
 // nameFile returns the file that contains the wrong address to which a member's address leads. It

@@ -15,7 +15,7 @@ import (
 
 	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/concurrency"
-	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/rpc/secret"
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/internal/testkit/process"
 	"github.com/replkv/replkv/kv"

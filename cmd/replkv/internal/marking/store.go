@@ -18,7 +18,7 @@ import (
 	"sync"
 
 	"github.com/replkv/replkv/internal/base/quote"
-	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/rpc/secret"
 	"github.com/replkv/replkv/internal/upkeep/inventory"
 	"github.com/replkv/replkv/kv"
 )

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/cmd/replkv/internal/marking"
-	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/rpc/secret"
 	"github.com/replkv/replkv/kv"
 )
 

@@ -5,7 +5,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/replkv/replkv/internal/base/secret"
+	"github.com/replkv/replkv/internal/rpc/secret"
 )
 
 // gRPC reports why a connection has failed only as text. This is the one file that reads such text,

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/replkv/replkv/internal/base/audit"
+	"github.com/replkv/replkv/internal/rpc/audit"
 )
 
 // A name is no address, so none of it is a password.
