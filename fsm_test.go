@@ -22,10 +22,10 @@ import (
 	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/codec/command"
-	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/quota"
 	"github.com/replkv/replkv/internal/member/session"
+	"github.com/replkv/replkv/internal/rpc/wire"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
@@ -70,7 +70,7 @@ func TestHalt(t *testing.T) {
 				}
 				// Whatever stopped the member, a remote client must receive ErrClosed, so that it switches to
 				// another member.
-				if err := wireerr.FromStatus(wireerr.ToStatus(err)); !errors.Is(err, ErrClosed) {
+				if err := wire.FromStatus(wire.ToStatus(err)); !errors.Is(err, ErrClosed) {
 					t.Errorf("to a remote client: %v", err)
 				}
 				began := time.Now()

@@ -14,9 +14,9 @@ import (
 
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/codec/command"
-	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/internal/member/membership"
 	"github.com/replkv/replkv/internal/member/write"
+	"github.com/replkv/replkv/internal/rpc/wire"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/transport"
@@ -62,7 +62,7 @@ func TestRaftRefusalIsTyped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := openLonely(t, t.TempDir(), nil)
 		a := db.node.Submit(t.Context(), command.Alone(&command.Op{Kind: command.Epoch}))
-		there := wireerr.FromStatus(wireerr.ToStatus(a.Err))
+		there := wire.FromStatus(wire.ToStatus(a.Err))
 		if OutcomeOf(a.Err) != OutcomeNotDone || !errors.Is(a.Err, raft.ErrNotLeader) || !errors.Is(there, ErrNoLeader) {
 			t.Errorf("%v (%v); at the other member: %v", a.Err, OutcomeOf(a.Err), there)
 		}
@@ -307,7 +307,7 @@ func FuzzPeer(f *testing.F) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 				err := fuzzPeer(ctx, t, db, part[0], part[1:], &seq)
 				cancel()
-				if back := wireerr.FromStatus(wireerr.ToStatus(err)); OutcomeOf(back) != OutcomeOf(err) {
+				if back := wire.FromStatus(wire.ToStatus(err)); OutcomeOf(back) != OutcomeOf(err) {
 					t.Fatalf("%v (%v) arrives as %v (%v)", err, OutcomeOf(err), back, OutcomeOf(back))
 				}
 			}

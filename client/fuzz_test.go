@@ -19,7 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/codec/wireerr"
+	"github.com/replkv/replkv/internal/rpc/wire"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -238,7 +238,7 @@ func FuzzAnswer(f *testing.F) {
 	item := &replkvv1.Item{Key: []byte("k"), Value: []byte("v"), CreateRevision: 2, ModRevision: 3, Version: 2, Lease: 7}
 	txn := &replkvv1.TxnResponse{Succeeded: true, Revision: 4, Results: []*replkvv1.OperationResult{{}, {Items: []*replkvv1.Item{item}, Count: 1},
 		{Txn: &replkvv1.TxnResponse{Results: []*replkvv1.OperationResult{{Items: []*replkvv1.Item{item}}}}}}}
-	conflict := status.Convert(wireerr.ToStatus(&kv.Error{Op: "Set", Outcome: kv.OutcomeNotDone, Err: kv.ErrConflict})).Proto()
+	conflict := status.Convert(wire.ToStatus(&kv.Error{Op: "Set", Outcome: kv.OutcomeNotDone, Err: kv.ErrConflict})).Proto()
 	marshal := func(m proto.Message) []byte {
 		b, err := proto.Marshal(m)
 		if err != nil {

@@ -11,7 +11,7 @@ import (
 	grpcpeer "google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
-	"github.com/replkv/replkv/internal/codec/wireerr"
+	"github.com/replkv/replkv/internal/rpc/wire"
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
@@ -63,7 +63,7 @@ func (t *Transport) Leases(ctx context.Context, id, addr string, m *peerpb.Lease
 // ask makes an RPC to the member at addr and returns the identity of the member that responded.
 func (t *Transport) ask(ctx context.Context, addr string, rpc func(context.Context, peerpb.PeerClient, ...grpc.CallOption) error) (id Identity, err error) {
 	defer func() {
-		if id.Addr == addr || err != nil && !wireerr.Answered(err) {
+		if id.Addr == addr || err != nil && !wire.Answered(err) {
 			return
 		}
 		if p, err := t.peer("", addr); err == nil { // the name may be stale, or stand for several members

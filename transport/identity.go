@@ -15,9 +15,9 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/internal/rpc/dial"
 	"github.com/replkv/replkv/internal/rpc/peerlist"
+	"github.com/replkv/replkv/internal/rpc/wire"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport/peerpb"
 )
@@ -204,7 +204,7 @@ func (t *Transport) checkIdentity(id Identity) error {
 		return nil
 	}
 	if _, ok := errors.AsType[*kv.Error](err); ok {
-		return wireerr.ToStatus(err)
+		return wire.ToStatus(err)
 	}
 	if errors.Is(err, kv.ErrRemoved) || errors.Is(err, kv.ErrStaleIdentity) || errors.Is(err, kv.ErrFormatTooNew) {
 		return refuse(err)
@@ -221,7 +221,7 @@ func RefusedAs(err error) error {
 	if _, ours := errors.AsType[*AnswerError](err); ours {
 		return nil // this member rejected the response
 	}
-	e, ok := errors.AsType[*kv.Error](wireerr.FromStatus(err))
+	e, ok := errors.AsType[*kv.Error](wire.FromStatus(err))
 	if !ok || e.Op != opIdentity {
 		return nil
 	}
@@ -230,12 +230,12 @@ func RefusedAs(err error) error {
 
 // refuse returns the status for a request that was not executed because its sender was rejected.
 func refuse(err error) error {
-	return wireerr.ToStatus(&kv.Error{Op: opIdentity, Outcome: kv.OutcomeNotDone, Err: err})
+	return wire.ToStatus(&kv.Error{Op: opIdentity, Outcome: kv.OutcomeNotDone, Err: err})
 }
 
 // errClosed is returned for every request after Close.
 func errClosed() error {
-	return wireerr.ToStatus(&kv.Error{Outcome: kv.OutcomeNotDone, Err: kv.ErrClosed})
+	return wire.ToStatus(&kv.Error{Outcome: kv.OutcomeNotDone, Err: kv.ErrClosed})
 }
 
 // parseIdentity parses the metadata that outgoing adds.

@@ -33,7 +33,7 @@ type Member struct {
 func (t *Transport) Attach(m Member) { t.member = m }
 
 // Handler serves the Peer service. gRPC calls its methods concurrently. They must return soon after
-// ctx is done. Close cancels ctx. Their errors are encoded by package internal/codec/wireerr.
+// ctx is done. Close cancels ctx. Their errors are encoded by package internal/rpc/wire.
 type Handler interface {
 	// Confirm returns this member's current term and whether it is a voter in its latest
 	// configuration.

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/replkv/replkv/internal/codec/wireerr"
+	"github.com/replkv/replkv/internal/rpc/wire"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -107,7 +107,7 @@ type leaderChecker interface {
 func consistent[Req any](ctx context.Context, t *Transport, check func(leaderChecker, context.Context, Req) error, req Req) error {
 	if c, ok := t.member.Handler.(leaderChecker); ok {
 		if err := check(c, ctx, req); errors.Is(err, kv.ErrQuota) { // the leader waits for room, and does not take the member for dead
-			return wireerr.ToStatus(err)
+			return wire.ToStatus(err)
 		} else if err != nil {
 			return status.Error(codes.Unavailable, err.Error())
 		}

@@ -131,7 +131,7 @@ var importRules = []importRule{
 	{
 		why: "a client must link neither the engine nor raft",
 		in:  []string{"client"}, reach: true,
-		only: []string{"std", "./client", "./kv", "./tuple", "./api", "./internal/codec/wireerr", "./internal/base", grpcModule, "google.golang.org/protobuf", "google.golang.org/genproto", "golang.org/x/text"},
+		only: []string{"std", "./client", "./kv", "./tuple", "./api", "./internal/rpc/wire", "./internal/base", grpcModule, "google.golang.org/protobuf", "google.golang.org/genproto", "golang.org/x/text"},
 	},
 	{
 		why: "locks and elections must work with the embedded store and with package client",
@@ -242,7 +242,7 @@ func TestImportsPlanted(t *testing.T) {
 		{"internal/member/lease", module + "/internal/serve/service", "a part of the member"},
 		{"internal/member/condition", module + "/store", "pure functions"},
 		{"transport", module + "/internal/member/session", "lie below the parts"},
-		{"internal/codec/wireerr", module + "/internal/member/session", "codec only encodes"},
+		{"internal/rpc/wire", module + "/internal/member/session", "codec only encodes"},
 		{"internal/base/wait", module + "/internal/codec/command", "base knows nothing"},
 		{"internal/bridge", module + "/store", "must lie below both"},
 		{"store", raftModule, "package store imports " + raftModule},

@@ -15,7 +15,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge/hook"
-	"github.com/replkv/replkv/internal/codec/wireerr"
+	"github.com/replkv/replkv/internal/rpc/wire"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
@@ -50,7 +50,7 @@ func TestReadFails(t *testing.T) {
 		_, err = db.Get(t.Context(), fmt.Sprintf("k%05d", i))
 	}
 	fs.SetFault(nil)
-	if remote := wireerr.FromStatus(wireerr.ToStatus(err)); !errors.Is(err, syscall.EIO) || !errors.Is(remote, replkv.ErrClosed) {
+	if remote := wire.FromStatus(wire.ToStatus(err)); !errors.Is(err, syscall.EIO) || !errors.Is(remote, replkv.ErrClosed) {
 		t.Errorf("Get: %v; to a remote client: %v", err, remote)
 	}
 	if !errors.Is(db.Err(), syscall.EIO) {

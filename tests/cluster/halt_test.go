@@ -20,7 +20,7 @@ import (
 	"github.com/replkv/replkv"
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/bridge/hook"
-	"github.com/replkv/replkv/internal/codec/wireerr"
+	"github.com/replkv/replkv/internal/rpc/wire"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
@@ -82,7 +82,7 @@ func wantErrClosed(t *testing.T, name string, call func(context.Context) error, 
 		ctx, cancel = context.WithTimeout(ctx, time.Minute)
 		defer cancel()
 	}
-	if err := wireerr.FromStatus(call(ctx)); !errors.Is(err, replkv.ErrClosed) {
+	if err := wire.FromStatus(call(ctx)); !errors.Is(err, replkv.ErrClosed) {
 		t.Errorf("%s: %v", name, err)
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/replkv/replkv"
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/codec/wireerr"
+	"github.com/replkv/replkv/internal/rpc/wire"
 	"github.com/replkv/replkv/replkvtest"
 )
 
@@ -32,7 +32,7 @@ func TestRefusalKeepsUnknownOutcome(t *testing.T) {
 		if item, err := c.DB(lead).Get(t.Context(), "k"); err != nil || string(item.Value) != "v" {
 			t.Errorf("%q, %v: the test proves nothing", item.Value, err)
 		}
-		if err = wireerr.FromStatus(err); replkv.OutcomeOf(err) != replkv.OutcomeUnknown {
+		if err = wire.FromStatus(err); replkv.OutcomeOf(err) != replkv.OutcomeUnknown {
 			t.Errorf("the outcome of the completed write: %v, %v", replkv.OutcomeOf(err), err)
 		}
 		c.Heal()

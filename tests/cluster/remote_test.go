@@ -20,7 +20,7 @@ import (
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/internal/bridge/hook"
-	"github.com/replkv/replkv/internal/codec/wireerr"
+	"github.com/replkv/replkv/internal/rpc/wire"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/replkvtest"
 	"github.com/replkv/replkv/store"
@@ -240,7 +240,7 @@ func TestSameBatchToAllMembers(t *testing.T) {
 			t.Helper()
 			for i, k := range kvs {
 				_, err := k.Write(ctx, req)
-				err = wireerr.FromStatus(err)
+				err = wire.FromStatus(err)
 				if !errors.Is(err, sentinel) || replkv.OutcomeOf(err) != outcome {
 					t.Errorf("%s at member %d: %v (%v)", name, i, err, replkv.OutcomeOf(err))
 				}
@@ -293,7 +293,7 @@ func TestSessionFlood(t *testing.T) {
 						refused.Add(1)
 					case code == codes.ResourceExhausted:
 						refused.Add(1)
-						err = wireerr.FromStatus(err)
+						err = wire.FromStatus(err)
 						if !errors.Is(err, replkv.ErrOverloaded) || replkv.OutcomeOf(err) != replkv.OutcomeNotDone {
 							t.Errorf("got %v (%v)", err, replkv.OutcomeOf(err))
 						}
@@ -357,7 +357,7 @@ func TestIdleSession(t *testing.T) {
 		ahead.Add(int64(time.Hour))
 	}
 	_, err = k.Write(t.Context(), req)
-	if err = wireerr.FromStatus(err); !errors.Is(err, replkv.ErrSessionNotFound) || replkv.OutcomeOf(err) != replkv.OutcomeNotDone {
+	if err = wire.FromStatus(err); !errors.Is(err, replkv.ErrSessionNotFound) || replkv.OutcomeOf(err) != replkv.OutcomeNotDone {
 		t.Errorf("got %v (%v)", err, replkv.OutcomeOf(err))
 	}
 	if item, err := db.Get(t.Context(), "k"); err != nil || item.Version != 4 {
@@ -379,7 +379,7 @@ func TestRemoteWritesAreBounded(t *testing.T) {
 		}
 		write := func(ctx context.Context, seq uint64) error {
 			_, err := k.Write(ctx, &replkvv1.WriteRequest{Session: s.GetSession(), Seq: seq, Operations: []*replkvv1.WriteOperation{setOf("k", 1<<20-100)}})
-			return wireerr.FromStatus(err)
+			return wire.FromStatus(err)
 		}
 		c.Partition([]int{(lonely + 1) % 3, (lonely + 2) % 3})
 		ctx, cancel := context.WithCancel(t.Context())

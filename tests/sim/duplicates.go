@@ -11,10 +11,10 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
-
-	"github.com/replkv/replkv/internal/codec/wireerr"
-	"github.com/replkv/replkv/kv"
 	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/replkv/replkv/internal/rpc/wire"
+	"github.com/replkv/replkv/kv"
 )
 
 // duplicates sends some requests between members twice, the second time possibly much later, and
@@ -129,7 +129,7 @@ func (d *duplicates) unary(ctx context.Context, method string, req, reply any, c
 	// A refusal promises that the batch has no effect. That holds on a real network, where a copy
 	// exists only if its sender knows of it.
 	err := invoke(ctx, method, req, reply, cc, opts...)
-	if err == nil || kv.OutcomeOf(wireerr.FromStatus(err)) != kv.OutcomeNotDone {
+	if err == nil || kv.OutcomeOf(wire.FromStatus(err)) != kv.OutcomeNotDone {
 		repeat()
 	}
 	return err

@@ -7,8 +7,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/wait"
-	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/internal/member/timeouts"
+	"github.com/replkv/replkv/internal/rpc/wire"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -47,7 +47,7 @@ func (n *Node) roomForSnapshot(req *raft.InstallSnapshotRequest) error {
 }
 
 // NoRoom reports whether a follower has refused an append or a snapshot for lack of space.
-func NoRoom(err error) bool { return err != nil && errors.Is(wireerr.FromStatus(err), kv.ErrQuota) }
+func NoRoom(err error) bool { return err != nil && errors.Is(wire.FromStatus(err), kv.ErrQuota) }
 
 // noteSent reports the outcome of an append or a snapshot.
 func (t *watchedTransport) noteSent(id raft.ServerID, err error) {

@@ -9,11 +9,11 @@ import (
 
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/bridge/vacancy"
-	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/internal/rpc/dial"
+	"github.com/replkv/replkv/internal/rpc/wire"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
@@ -27,7 +27,7 @@ func (g *Group) Members() []kv.Member { return datadir.Members(g.cfg.Node.Config
 // Compare sends a request to another member, and records the condition in its answer.
 func (g *Group) Compare(ctx context.Context, m kv.Member, req *peerpb.CompareRequest) (*peerpb.CompareResponse, error) {
 	resp, err := g.cfg.Peers.Compare(ctx, m.ID, m.Addr, req)
-	g.peers.Polled(m.ID, err == nil || (wireerr.Answered(err) && transport.RefusedAs(err) == nil))
+	g.peers.Polled(m.ID, err == nil || (wire.Answered(err) && transport.RefusedAs(err) == nil))
 	if err == nil {
 		g.peers.Reports(m.ID, condition.Decode(resp))
 	}

@@ -9,9 +9,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/codec/command"
-	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/internal/member/autopilot"
 	"github.com/replkv/replkv/internal/member/datadir"
+	"github.com/replkv/replkv/internal/rpc/wire"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/transport"
@@ -103,7 +103,7 @@ func (g *Group) note(id string, err error) {
 // Reached records the outcome of a request to a member.
 func (g *Group) Reached(id string, err error) {
 	why := transport.RefusedAs(err)
-	if wireerr.Answered(err) && why == nil && !errors.Is(err, kv.ErrClosed) {
+	if wire.Answered(err) && why == nil && !errors.Is(err, kv.ErrClosed) {
 		g.peers.Note(id, nil)
 	} else {
 		g.note(id, err)

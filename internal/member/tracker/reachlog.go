@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/internal/rpc/dial"
+	"github.com/replkv/replkv/internal/rpc/wire"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -97,6 +97,6 @@ func isAbsence(err error) bool {
 	if strings.Contains(err.Error(), NoVote) {
 		return true
 	}
-	err = wireerr.FromStatus(err)
+	err = wire.FromStatus(err)
 	return errors.Is(err, kv.ErrNoLeader) || errors.Is(err, kv.ErrClosed) || errors.Is(err, context.DeadlineExceeded)
 }

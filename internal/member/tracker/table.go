@@ -14,10 +14,10 @@ import (
 
 	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/codec/command"
-	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/internal/rpc/dial"
+	"github.com/replkv/replkv/internal/rpc/wire"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 )
@@ -259,7 +259,7 @@ func (n *Table) NotReached() (text string, cause error) {
 			continue
 		}
 		parts = append(parts, id+": "+dial.Cause(x.Err.Error()))
-		if errors.Is(wireerr.FromStatus(x.Err), kv.ErrWrongCluster) {
+		if errors.Is(wire.FromStatus(x.Err), kv.ErrWrongCluster) {
 			cause = kv.ErrWrongCluster
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/replkv/replkv/internal/codec/wireerr"
+	"github.com/replkv/replkv/internal/rpc/wire"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -19,7 +19,7 @@ func notDone(op string, err error) error {
 	if _, ok := errors.AsType[*kv.Error](err); !ok {
 		err = &kv.Error{Op: op, Outcome: kv.OutcomeNotDone, Err: err}
 	}
-	return wireerr.ToStatus(err)
+	return wire.ToStatus(err)
 }
 
 // writeError returns the status for a write that reached the backend. The outcome is unknown unless
@@ -28,5 +28,5 @@ func writeError(op string, err error) error {
 	if _, ok := errors.AsType[*kv.Error](err); !ok {
 		err = &kv.Error{Op: op, Err: err}
 	}
-	return wireerr.ToStatus(err)
+	return wire.ToStatus(err)
 }

@@ -23,8 +23,8 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/hint"
-	"github.com/replkv/replkv/internal/codec/wireerr"
 	"github.com/replkv/replkv/internal/rpc/audit"
+	"github.com/replkv/replkv/internal/rpc/wire"
 	"github.com/replkv/replkv/internal/serve/room"
 	"github.com/replkv/replkv/internal/serve/service"
 	"github.com/replkv/replkv/kv"
@@ -167,13 +167,13 @@ func fail(w http.ResponseWriter, err error) {
 	if _, hasOutcome := errors.AsType[*kv.Error](err); !hasOutcome && !isStatus(err) {
 		err = &kv.Error{Outcome: kv.OutcomeNotDone, Err: err}
 	}
-	err = wireerr.ToStatus(err)
+	err = wire.ToStatus(err)
 	s := status.Convert(err)
 	var detail *replkvv1.ErrorDetail
 	for _, d := range s.Details() {
 		detail, _ = d.(*replkvv1.ErrorDetail)
 	}
-	answer(w, kv.HTTPStatus(wireerr.FromStatus(err)), struct {
+	answer(w, kv.HTTPStatus(wire.FromStatus(err)), struct {
 		Error   string `json:"error"`
 		Outcome string `json:"outcome"`
 		Reason  string `json:"reason"`

@@ -1,8 +1,9 @@
-// Package pooled has the buffers for the gRPC codecs of members and clients. They come in more
-// sizes than those of gRPC's default codec, which clears 1 MiB for each message above 32 KiB.
-package pooled
+package wire
 
 import "google.golang.org/grpc/mem"
+
+// This file has the buffers for the gRPC codecs of members and clients. They come in more
+// sizes than those of gRPC's default codec, which clears 1 MiB for each message above 32 KiB.
 
 var buffers = mem.NewTieredBufferPool(2<<10, 8<<10, 16<<10, 32<<10, 64<<10, 128<<10, 256<<10, 512<<10, 1<<20)
 

@@ -1,4 +1,4 @@
-package wireerr
+package wire
 
 import (
 	"errors"

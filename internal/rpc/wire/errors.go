@@ -1,11 +1,11 @@
-// Package wireerr sends the errors in package kv over gRPC. It converts them to a gRPC code and a
+// Package wire sends the errors in package kv over gRPC. It converts them to a gRPC code and a
 // replkv.v1.ErrorDetail, from which the receiver restores the cause, the operation, the outcome and
 // the leader.
 //
 // Invariant: the outcome of a write never becomes more certain on the way. An error without a
 // detail has an unknown outcome. The only exception is UNIMPLEMENTED, which means that no server
 // has executed the call.
-package wireerr
+package wire
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package wireerr
+package wire
 
 import "github.com/replkv/replkv/kv"
 
