@@ -9,8 +9,8 @@ import (
 	"math"
 	"time"
 
-	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/leasetable"
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/internal/member/lease"
 	"github.com/replkv/replkv/internal/member/read"

@@ -13,8 +13,7 @@ import (
 
 	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/collection"
-	"github.com/replkv/replkv/internal/codec/clock"
-	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/index"
 	"github.com/replkv/replkv/store/internal/row"
@@ -183,16 +182,16 @@ type applier struct {
 		millis uint64
 	}
 	// The fields below describe the entry being applied.
-	before  work        // the value of done when the current batch began
-	done    work        // the work done so far
-	began   work        // the value of done when the current operation began
-	uses    uint64      // how many times the entry has used a session
-	at      uint64      // the entry's index
-	entered kv.Revision // the revision before the entry
-	present clock.Since // the running time; 0 if the entry does not tell it
-	ranged  int         // how many live keys the entry has found in ranges; counted only by the rules of format 0
-	member  string      // the member that owns the current batch's session
-	reads   uint        // how many keys a read-only transaction has looked at
+	before  work          // the value of done when the current batch began
+	done    work          // the work done so far
+	began   work          // the value of done when the current operation began
+	uses    uint64        // how many times the entry has used a session
+	at      uint64        // the entry's index
+	entered kv.Revision   // the revision before the entry
+	present command.Since // the running time; 0 if the entry does not tell it
+	ranged  int           // how many live keys the entry has found in ranges; counted only by the rules of format 0
+	member  string        // the member that owns the current batch's session
+	reads   uint          // how many keys a read-only transaction has looked at
 }
 
 // adopt replaces the applier's state with one that has just been loaded.

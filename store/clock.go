@@ -1,8 +1,8 @@
 package store
 
-import "github.com/replkv/replkv/internal/codec/command"
+import "github.com/replkv/replkv/internal/command"
 
-// This file applies the times in an envelope. Package clock explains them.
+// This file applies the times in an envelope. Package command explains them.
 
 // advanceClock must be called before the entry's term becomes the CommandTerm.
 func (a *applier) advanceClock(env *command.Envelope, term uint64) {

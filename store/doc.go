@@ -1,5 +1,5 @@
 // Package store is replkv's state machine. It is a multi-version map on top of Pebble that applies
-// the commands in internal/codec/command. It does not depend on raft or gRPC.
+// the commands in internal/command. It does not depend on raft or gRPC.
 //
 // This package exports only what package replkv needs. Its API may change in any release, but the
 // data that it stores opens in every later release; see docs/upgrading.md.

@@ -16,7 +16,7 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// Like those in internal/codec/command, the decoders in this package must be able to handle hostile
+// Like those in internal/command, the decoders in this package must be able to handle hostile
 // input. They must return ErrCorrupt or ErrFormatTooNew without panicking, and may allocate memory
 // only in proportion to the input. Encoding a decoded value must reproduce the input.
 

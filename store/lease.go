@@ -7,9 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/replkv/replkv/internal/codec/clock"
-	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/leasetable"
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/internal/row"
@@ -35,7 +34,7 @@ type Lease struct {
 	Own bool
 
 	// Since is the running time at which Remaining was left, or 0.
-	Since clock.Since
+	Since command.Since
 }
 
 const leaseVersion = 3
@@ -43,7 +42,7 @@ const leaseVersion = 3
 // The flags of a lease's row.
 const (
 	leaseOwn  = 1
-	leaseRuns = 2 // from format 4 on; its clock.Since follows
+	leaseRuns = 2 // from format 4 on; its command.Since follows
 )
 
 func (l *Lease) append(dst []byte) []byte {
@@ -72,7 +71,7 @@ func decodeLease(b []byte) (Lease, error) {
 	l := Lease{Own: v[0]&leaseOwn != 0, Generation: v[1], TTL: millis(v[2]), Remaining: millis(v[3]), Keys: v[4], KeyBytes: v[5]}
 	r, runs := row.Reader{Rest: rest}, v[0]&leaseRuns != 0
 	if runs {
-		l.Since = clock.Since(r.Uvarint())
+		l.Since = command.Since(r.Uvarint())
 	}
 	if len(r.Rest) > 0 || r.Short || runs && l.Since == 0 || v[0] > leaseOwn|leaseRuns || v[2] > command.MaxLongLeaseTTL || v[3] > v[2] {
 		return Lease{}, fmt.Errorf("%w: invalid lease row: flags %#x, TTL %d ms, %d ms remaining, %d trailing bytes", kv.ErrCorrupt, v[0], v[2], v[3], len(r.Rest))

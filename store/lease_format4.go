@@ -1,6 +1,6 @@
 package store
 
-import "github.com/replkv/replkv/internal/codec/command"
+import "github.com/replkv/replkv/internal/command"
 
 // This file has the limits of formats 1 to 4, which keep the leases of keys with a TTL in memory.
 

@@ -7,9 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/replkv/replkv/internal/codec/clock"
-	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/leasetable"
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/row"
 )
@@ -72,10 +71,10 @@ func decodeDiskLease(b []byte) (leaseRow, error) {
 	}
 	ttl, used, since := v[1], v[2], v[3]
 	l := Lease{Own: true, Generation: v[0], TTL: millis(ttl), Remaining: millis(ttl - used), Keys: v[4], KeyBytes: v[5]}
-	if !validTTL(ttl) || used > ttl || since > clock.MaxMillis+1 || (len(first) > 0 && l.Keys == 0) {
+	if !validTTL(ttl) || used > ttl || since > command.MaxClockMillis+1 || (len(first) > 0 && l.Keys == 0) {
 		return leaseRow{}, fmt.Errorf("%w: invalid lease row: TTL %d ms, %d ms used, since %d, %d keys", kv.ErrCorrupt, ttl, used, since, l.Keys)
 	}
-	l.Since = clock.Since(since)
+	l.Since = command.Since(since)
 	return leaseRow{Lease: l, first: string(first), onDisk: true}, nil
 }
 

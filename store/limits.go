@@ -3,8 +3,7 @@ package store
 import (
 	"fmt"
 
-	"github.com/replkv/replkv/internal/codec/command"
-	"github.com/replkv/replkv/internal/codec/txnlimit"
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -69,21 +68,23 @@ const MaxSessions = 10_000
 // Limits for a single operation, and for a single lease in format 1. In format 2, a lease may have as
 // many keys as one operation may delete.
 const (
-	MaxRangeBytes    = txnlimit.RangeBytes
+	MaxRangeBytes    = command.LimitRangeBytes
 	MaxLeaseKeys     = 10_000
 	MaxLeaseKeyBytes = 2 << 20
 
-	maxRangeKeys     = txnlimit.RangeKeys
-	maxResponseBytes = txnlimit.ResponseBytes
-	maxTxnRead       = txnlimit.ReadBytes
+	maxRangeKeys     = command.LimitRangeKeys
+	maxResponseBytes = command.LimitResponseBytes
+	maxTxnRead       = command.LimitReadBytes
 )
 
 // ErrTxnTooLarge matches the error of a transaction that exceeds one of apply's limits.
 var ErrTxnTooLarge = fmt.Errorf("%w: a transaction may scan at most %d keys or %d bytes of keys, read at most %d bytes including the values that it compares (from format 4), return at most %d bytes in several items, and attach at most %d keys or %d bytes of keys to one lease (in format 1, %d and %d)",
 	kv.ErrTooLarge, maxRangeKeys, MaxRangeBytes, maxTxnRead, maxResponseBytes, command.MaxLeaseKeys2, command.MaxLeaseKeyBytes2, MaxLeaseKeys, MaxLeaseKeyBytes)
 
-func exceeded(limit txnlimit.Set) error { return txnlimit.Error{Limits: limit, Err: ErrTxnTooLarge} }
+func exceeded(limit command.TxnLimits) error {
+	return command.LimitError{Limits: limit, Err: ErrTxnTooLarge}
+}
 
-var formatLimits = limits{rangeKeys: maxRangeKeys, rangeBytes: MaxRangeBytes, responseBytes: maxResponseBytes, deadKeys: txnlimit.DeadKeys, changes: 20_000,
+var formatLimits = limits{rangeKeys: maxRangeKeys, rangeBytes: MaxRangeBytes, responseBytes: maxResponseBytes, deadKeys: command.LimitDeadKeys, changes: 20_000,
 	txnRead: maxTxnRead, batch: work{keys: 100_000, bytes: 3 << 20, read: 16 << 20},
 	leaseKeys: MaxLeaseKeys, leaseBytes: MaxLeaseKeyBytes, leaseKeys2: command.MaxLeaseKeys2, leaseBytes2: command.MaxLeaseKeyBytes2, leases: MaxLeases, sessions: MaxSessions}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/command"
 )
 
 // recordedEntry is an entry with what a release computed for it.

@@ -3,7 +3,7 @@ package store
 import (
 	"encoding/binary"
 
-	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/store/internal/row"
 )
 

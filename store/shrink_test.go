@@ -5,7 +5,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/store/internal/row"
 )
 

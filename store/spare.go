@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/command"
 )
 
 // spare marks a member as a spare, and records which member it is about to replace.

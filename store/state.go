@@ -4,8 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
-	"github.com/replkv/replkv/internal/codec/clock"
-	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/index"
 	"github.com/replkv/replkv/store/internal/row"
@@ -38,7 +37,7 @@ type State struct {
 	lineage    [16]byte  // see Lineage
 	diskLeases int64     // the number of rows in row.SpaceDiskLease
 	// Clock has the times by which leases run.
-	Clock clock.State
+	Clock command.Clock
 }
 
 // A state of format 1 has a row of version 1. Releases of that format refuse version 2, and with it
@@ -49,7 +48,7 @@ const (
 
 	stateOldRules   = 1
 	stateLineage    = 2 // the lineage follows
-	stateTimes      = 4 // the times of clock.State follow
+	stateTimes      = 4 // the times of command.Clock follow
 	stateRestored   = 8
 	stateDiskLeases = 16 // their number follows
 )
@@ -134,7 +133,7 @@ func (s *State) decodeFlags(r *row.Reader) error {
 	if flags&stateDiskLeases != 0 {
 		s.diskLeases = int64(r.Uvarint())
 	}
-	if r.Short || flags != s.flags() || c.Running > clock.MaxMillis || c.Led > c.Running {
+	if r.Short || flags != s.flags() || c.Running > command.MaxClockMillis || c.Led > c.Running {
 		return fmt.Errorf("%w: state row does not match its flags %#x", kv.ErrCorrupt, flags)
 	}
 	return nil

@@ -10,9 +10,8 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/format0"
-	"github.com/replkv/replkv/internal/codec/txnlimit"
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/index"
 	"github.com/replkv/replkv/store/internal/row"
@@ -244,7 +243,7 @@ func (t *txnRun) add(res *kv.OpResult, key []byte, v *row.Version, keysOnly bool
 	}
 	first := t.out == 0 && !t.a.st.oldRules // format 0 makes no exception for the first item
 	if t.out += uint64(len(item.Key) + len(item.Value)); t.out > t.a.limits.responseBytes && !first {
-		return exceeded(txnlimit.Response)
+		return exceeded(command.Response)
 	}
 	res.Items = append(res.Items, item)
 	return t.a.returns(int(t.out))
@@ -260,7 +259,7 @@ func (t *txnRun) looked(key []byte) error {
 	t.keys++
 	t.bytes += uint64(len(key))
 	if t.keys > t.a.limits.rangeKeys || t.bytes > t.a.limits.rangeBytes {
-		return exceeded(txnlimit.Range)
+		return exceeded(command.Range)
 	}
 	return nil
 }
@@ -268,7 +267,7 @@ func (t *txnRun) looked(key []byte) error {
 // checkRead returns ErrTxnTooLarge if the transaction has read too much.
 func (t *txnRun) checkRead() error {
 	if a := t.a; a.limitsReads() && a.done.read-a.began.read > a.limits.txnRead {
-		return exceeded(txnlimit.Read)
+		return exceeded(command.Read)
 	}
 	return nil
 }
@@ -295,7 +294,7 @@ func (t *txnRun) each(r kv.Range, reverse bool, err *error) iter.Seq2[[]byte, *r
 			}
 		}
 		if errors.Is(*err, errTooManyDead) {
-			*err = exceeded(txnlimit.Dead)
+			*err = exceeded(command.Dead)
 		}
 	}
 }

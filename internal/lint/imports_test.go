@@ -71,7 +71,7 @@ var importRules = []importRule{
 	},
 	{
 		why: "the root and the store fill the bridge, so it must lie below both",
-		in:  []string{"internal/bridge"}, only: []string{"std", "./kv", "./store/disk", "./internal/base", "./internal/codec/command", "./internal/bridge"},
+		in:  []string{"internal/bridge"}, only: []string{"std", "./kv", "./store/disk", "./internal/base", "./internal/command", "./internal/bridge"},
 	},
 
 	{
@@ -144,11 +144,11 @@ var importRules = []importRule{
 	{
 		why: "the transport must not interpret what it sends",
 		in:  []string{"transport"}, reach: true,
-		never: []string{pebbleModule, "./store", "./internal/codec/command"},
+		never: []string{pebbleModule, "./store", "./internal/command"},
 	},
 	{
 		why: "package command may only encode and decode",
-		in:  []string{"internal/codec/command"}, only: []string{"std", "./kv", "./internal/base/opkind", "./internal/codec/command"},
+		in:  []string{"internal/command"}, only: []string{"std", "./kv", "./internal/base/opkind", "./internal/command"},
 	},
 	{
 		why:   "test helpers would add package testing, and its flags, to the application",
@@ -235,7 +235,7 @@ func matchImport(entry, name string) bool {
 func TestImportsPlanted(t *testing.T) {
 	for _, c := range []struct{ dir, imports, want string }{
 		{"kv", "google.golang.org/grpc/codes", "package kv imports google.golang.org/grpc/codes"},
-		{"kv", module + "/internal/codec/command", "package kv imports"},
+		{"kv", module + "/internal/command", "package kv imports"},
 		{"internal/member/lease", module + "/internal/upkeep/integrity", "only the root may use upkeep"},
 		{"internal/upkeep/integrity", module, "upkeep watches over the member"},
 		{"internal/serve/service", module + "/store", "serve gets the store"},
@@ -243,13 +243,13 @@ func TestImportsPlanted(t *testing.T) {
 		{"internal/member/condition", module + "/store", "pure functions"},
 		{"transport", module + "/internal/member/session", "lie below the parts"},
 		{"internal/rpc/wire", module + "/internal/member/session", "codec only encodes"},
-		{"internal/base/wait", module + "/internal/codec/command", "base knows nothing"},
+		{"internal/base/wait", module + "/internal/command", "base knows nothing"},
 		{"internal/bridge", module + "/store", "must lie below both"},
 		{"store", raftModule, "package store imports " + raftModule},
 		{"store/disk", grpcModule, "package store/disk imports"},
 		{"store", module + "/helper", "imports " + raftModule + " through helper"},
 		{"store/raftlog", grpcModule, "package store/raftlog imports"},
-		{"store/raftlog", module + "/internal/codec/command", "neither the network nor the state machine"},
+		{"store/raftlog", module + "/internal/command", "neither the network nor the state machine"},
 		{".", pebbleModule + "/v2/vfs", "package . imports " + pebbleModule},
 		{".", module + "/store/boltlog", "only boltlog may import raft-boltdb"},
 		{"store/raftlog", boltModule + "/v2", "only boltlog may import raft-boltdb"},
@@ -260,7 +260,7 @@ func TestImportsPlanted(t *testing.T) {
 		{"client", module + "/helper", "imports " + module + "/helper"},
 		{"concurrency", module + "/client", "package concurrency imports"},
 		{"transport", module + "/store", "package transport imports"},
-		{"internal/codec/command", "github.com/x/y", "package internal/codec/command imports"},
+		{"internal/command", "github.com/x/y", "package internal/command imports"},
 		{".", "testing", "package . imports testing"},
 		{".", module + "/replkvtest", "package . imports"},
 		{"examples/node", module + "/transport/memnet", "fake network"},

@@ -15,7 +15,7 @@ func TestEveryKindHasARow(t *testing.T) {
 	for _, c := range []struct {
 		dir, typ, prefix string
 		row              func(uint8) *opkind.Row
-	}{{"kv", "OpKind", "Op", opkind.OfStep[uint8]}, {"internal/codec/command", "Kind", "", opkind.OfCommand[uint8]}} {
+	}{{"kv", "OpKind", "Op", opkind.OfStep[uint8]}, {"internal/command", "Kind", "", opkind.OfCommand[uint8]}} {
 		names := constantsOf(t, pkgs, c.dir, c.typ)
 		for n := range 256 {
 			switch row, name := c.row(uint8(n)), names[n]; {

@@ -15,7 +15,7 @@ import (
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/bridge/hook"
-	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/internal/testkit/membucket"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/bridge/hook"
-	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/command"
 )
 
 // oldFormat is the format in which a rollout begins.

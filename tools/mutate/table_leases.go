@@ -34,7 +34,7 @@ var ofLeases = []mutant{
 		name: "a new leader does not deduct the running time",
 		file: "internal/member/lease/memory_lessor.go",
 		old:  "l.takeOverLocked(l.began, running)",
-		new:  "l.takeOverLocked(l.began, clock.State{})",
+		new:  "l.takeOverLocked(l.began, command.Clock{})",
 		by:   trial{why: `still exists .* after its time`},
 	},
 	{

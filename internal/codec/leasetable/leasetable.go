@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/collection"
-	"github.com/replkv/replkv/internal/codec/clock"
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -19,7 +19,7 @@ type Lease struct {
 	ID             kv.LeaseID
 	Generation     uint64
 	TTL, Remaining time.Duration
-	Since          clock.Since
+	Since          command.Since
 	Keys, KeyBytes uint64
 	Own            bool
 }
@@ -68,7 +68,7 @@ func pack(l *Lease) packed {
 
 func (p *packed) unpack(id kv.LeaseID) Lease {
 	return Lease{ID: id, Generation: p.generation.get(), TTL: time.Duration(p.ttl.get()) * time.Millisecond,
-		Remaining: time.Duration(p.remaining.get()) * time.Millisecond, Since: clock.Since(p.since.get()),
+		Remaining: time.Duration(p.remaining.get()) * time.Millisecond, Since: command.Since(p.since.get()),
 		Keys: uint64(p.keys), KeyBytes: uint64(p.keyBytes), Own: p.form == own}
 }
 

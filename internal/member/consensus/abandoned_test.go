@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/command"
 )
 
 func TestAbandonedBatchIsNotProposedAgain(t *testing.T) {

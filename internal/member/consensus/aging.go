@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/store"
 )
 

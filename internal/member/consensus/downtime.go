@@ -8,15 +8,15 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/codec/command"
 	"github.com/replkv/replkv/internal/codec/leasetable"
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/kv"
 )
 
 // This file counts the time without a leader against keys with a TTL. That downtime lasts from the
 // newest command of an earlier leader until now, and gap.go measures it. A new leader adds it to the
-// running time (see package clock) with the entry that also replaces the old leader's wall clock, so
+// running time (see package command) with the entry that also replaces the old leader's wall clock, so
 // a crash can neither lose the downtime nor count it twice.
 //
 // The running time also counts against the granted leases that are running. So the same entry sets

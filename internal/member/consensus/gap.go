@@ -8,8 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/codec/clock"
-	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/store"
 )
 
@@ -32,7 +31,7 @@ type gap struct {
 }
 
 // mostDowntime, about 70 years in milliseconds, keeps a wrong clock from using up the running time.
-const mostDowntime = clock.MaxMillis / 4
+const mostDowntime = command.MaxClockMillis / 4
 
 // maxSkew is by how many milliseconds the leaders' wall clocks may differ before one of them counts
 // as wrong.
@@ -97,7 +96,7 @@ func (g *gap) began(st store.State) (_ time.Time, counts bool) {
 
 // byWallClocks returns the time since the newest command, or why that is unknown. replicated is the
 // highest wall clock of any command.
-func byWallClocks(c clock.State, replicated uint64, now time.Time) (_ time.Duration, why string) {
+func byWallClocks(c command.Clock, replicated uint64, now time.Time) (_ time.Duration, why string) {
 	millis := uint64(max(0, now.UnixMilli()))
 	// Two clocks contradict the replicated time, and the first command does not contradict them.
 	wasAhead := millis+maxSkew < replicated && c.Proposed >= c.FirstProposed

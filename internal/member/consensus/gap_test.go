@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/replkv/replkv/internal/codec/clock"
+	"github.com/replkv/replkv/internal/command"
 )
 
 func TestByWallClocks(t *testing.T) {
@@ -33,7 +33,7 @@ func TestByWallClocks(t *testing.T) {
 		"two clocks are behind":             {first - day, stop, stop - day, 0, "the last leader's clock was behind"},
 		"a format without a wall clock":     {0, 0, stop, 0, "below format 4"},
 	} {
-		state := clock.State{Proposed: c.proposed, FirstProposed: first}
+		state := command.Clock{Proposed: c.proposed, FirstProposed: first}
 		got, why := byWallClocks(state, c.replicated, time.UnixMilli(int64(c.now)))
 		if got != c.want || !strings.Contains(why, c.why) || (why == "") != (c.why == "") {
 			t.Errorf("%s: %v and %q, want %v and %q", name, got, why, c.want, c.why)

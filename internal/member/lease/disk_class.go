@@ -4,9 +4,8 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/replkv/replkv/internal/codec/clock"
 	"github.com/replkv/replkv/internal/codec/leasetable"
-	"github.com/replkv/replkv/internal/codec/txnlimit"
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -29,8 +28,8 @@ type class struct {
 	behind    bool   // the latest round was full
 	excess    uint64 // by how much work the writers have outrun the rounds since the class fell behind
 
-	newest clock.Since // of the latest lease that was passed to applied
-	stalls []stall     // the longest first
+	newest command.Since // of the latest lease that was passed to applied
+	stalls []stall       // the longest first
 }
 
 // stall is the time that an entry took from its proposal until it was applied. A deadline counts
@@ -116,7 +115,7 @@ func (c *class) limit(delay uint64) uint64 {
 	var allowed, most uint64 = mostDebt, longWork
 	if delay > shortestTTL(c.head.Class) {
 		allowed = 0
-		most = txnlimit.RangeKeys
+		most = command.LimitRangeKeys
 	}
 	c.excess = min(c.excess, allowed+excessShare*(most-backlogWork)) // so that rounds shrink soon after the writers slow down
 	return backlogWork + (c.excess-min(c.excess, allowed))/excessShare

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/collection"
-	"github.com/replkv/replkv/internal/codec/clock"
 	"github.com/replkv/replkv/internal/codec/leasetable"
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -56,8 +56,8 @@ func (t *idleTimers) set(id kv.LeaseID, timer idleTimer) bool {
 
 // takeover describes the leases that have no timer yet.
 type takeover struct {
-	at       time.Time   // their times count from here
-	clock    clock.State // the running time at that moment, or an earlier one
+	at       time.Time     // their times count from here
+	clock    command.Clock // the running time at that moment, or an earlier one
 	cursor   leasetable.Cursor
 	replaced int // the table's field Replaced
 }
@@ -81,7 +81,7 @@ func (l *Lessor) followTableLocked() {
 	if l.term == 0 || l.takeover.replaced == l.table.Replaced {
 		return
 	}
-	l.takeOverLocked(time.Now(), clock.State{})
+	l.takeOverLocked(time.Now(), command.Clock{})
 	l.running = 0
 	for _, e := range l.leases {
 		if e.Runs {
@@ -90,7 +90,7 @@ func (l *Lessor) followTableLocked() {
 	}
 }
 
-func (l *Lessor) takeOverLocked(now time.Time, running clock.State) {
+func (l *Lessor) takeOverLocked(now time.Time, running command.Clock) {
 	l.granted.idle, l.own.idle = idleTimers{}, idleTimers{}
 	l.takeover = takeover{at: now, clock: running, cursor: l.table.Start(), replaced: l.table.Replaced}
 	l.signal()

@@ -3,7 +3,7 @@ package membership
 import (
 	"time"
 
-	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/transport"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/replkv/replkv/internal/base/opkind"
-	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/kv"
 )
 

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/kv"
 )
 

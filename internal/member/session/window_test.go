@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/flight"
-	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/command"
 )
 
 // slowLog answers each batch after a fixed time.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/busy"
-	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/internal/rpc/dial"

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/opkind"
-	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/internal/member/session"

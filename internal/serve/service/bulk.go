@@ -5,7 +5,7 @@ import (
 	"iter"
 
 	"github.com/replkv/replkv/internal/base/opkind"
-	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/internal/rpc/audit"
 	"github.com/replkv/replkv/kv"

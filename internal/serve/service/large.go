@@ -5,7 +5,7 @@ import (
 	"iter"
 
 	"github.com/replkv/replkv/internal/base/hint"
-	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/internal/serve/netlimit"
 	"github.com/replkv/replkv/internal/serve/room"

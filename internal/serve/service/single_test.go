@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/internal/testkit/kvtest"

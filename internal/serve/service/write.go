@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/internal/member/session"
 	"github.com/replkv/replkv/internal/serve/netlimit"
 	"github.com/replkv/replkv/kv"

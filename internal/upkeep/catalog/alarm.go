@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/replkv/replkv/archive"
-	"github.com/replkv/replkv/internal/codec/command"
+	"github.com/replkv/replkv/internal/command"
 )
 
 // This file detects the conflicts between a cluster's timeline and the other timelines in the

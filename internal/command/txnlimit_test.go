@@ -1,4 +1,4 @@
-package txnlimit
+package command
 
 import (
 	"testing"
@@ -13,7 +13,7 @@ func TestReachable(t *testing.T) {
 	leased.Lease, count.CountOnly = 7, true
 	for _, c := range []struct {
 		txn  kv.Txn
-		want Set
+		want TxnLimits
 	}{
 		{kv.Txn{If: []kv.Compare{kv.Absent("k")}, Then: []kv.Op{set}}, 0},
 		{kv.Txn{Then: []kv.Op{set}, Else: []kv.Op{kv.GetOp(kv.Key("k"))}}, Response},
@@ -22,7 +22,7 @@ func TestReachable(t *testing.T) {
 		{kv.Txn{Then: []kv.Op{kv.DeleteOp(kv.Prefix("p"))}}, Range | Read},
 		{kv.Txn{Then: []kv.Op{{Kind: kv.OpTxn, Txn: &kv.Txn{Then: []kv.Op{leased}}}}}, Lease},
 	} {
-		if got := Reachable(&c.txn); got != c.want {
+		if got := ReachableLimits(&c.txn); got != c.want {
 			t.Errorf("%v: got %b, want %b", c.txn, got, c.want)
 		}
 	}

@@ -1,22 +1,19 @@
-// Package clock defines the times that a state keeps from format 4 on, and how log entries change
+package command
+
+import "time"
+
+// This file defines the times that a state keeps from format 4 on, and how log entries change
 // them.
 //
 // The running time is the time that the store has had a leader. Each leader measures its own term
 // with its monotonic clock, and writes that into its entries. If any key has a TTL, a new leader
 // also adds the downtime before its term. A wall clock affects that only at a cold start.
-package clock
 
-import (
-	"time"
+// MaxClockMillis is the highest running time, about 280 years. It fits into a time.Duration.
+const MaxClockMillis = 1 << 43
 
-	"github.com/replkv/replkv/internal/codec/command"
-)
-
-// MaxMillis is the highest running time, about 280 years. It fits into a time.Duration.
-const MaxMillis = 1 << 43
-
-// State is the part of a store.State that concerns time. It is zero below format 4.
-type State struct {
+// Clock is the part of a store.State that concerns time. It is zero below format 4.
+type Clock struct {
 	Running uint64 // the running time, in milliseconds
 	Led     uint64 // the part of Running that belongs to the term of the newest command
 	// Proposed is the wall clock of the newest command's proposer, in Unix milliseconds. Unlike the
@@ -31,12 +28,12 @@ type State struct {
 
 // Advance applies an entry's tenure, and reports whether Running is the present time of that
 // entry's leader.
-func (s *State) Advance(t command.Tenure, term uint64) bool {
+func (s *Clock) Advance(t Tenure, term uint64) bool {
 	if t.Term != term { // the leader has been elected again since it has read its clock
 		return false
 	}
 	if t.Millis > s.Led {
-		step := min(t.Millis-s.Led, MaxMillis-s.Running)
+		step := min(t.Millis-s.Led, MaxClockMillis-s.Running)
 		s.Running, s.Led = s.Running+step, s.Led+step
 	}
 	return true
@@ -48,10 +45,10 @@ type Since uint64
 
 // Now returns the Since of a lease whose time starts to run in the newest entry. It rounds up, so
 // that no lease ends early.
-func (s *State) Now() Since { return Since(s.Running + 1) }
+func (s *Clock) Now() Since { return Since(s.Running + 1) }
 
 // Left returns how much of a lease's logged time remains.
-func (s *State) Left(logged time.Duration, since Since) time.Duration {
+func (s *Clock) Left(logged time.Duration, since Since) time.Duration {
 	if since == 0 || uint64(since) >= s.Running {
 		return logged
 	}

@@ -1,8 +1,6 @@
 package command
 
-import (
-	"encoding/binary"
-)
+import "encoding/binary"
 
 // zigzag maps numbers near 0, of either sign, to short uvarints.
 func zigzag(n int64) uint64 { return uint64(n<<1) ^ uint64(n>>63) }
