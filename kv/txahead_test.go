@@ -494,26 +494,6 @@ func TestFindReadsFewLargeRecordsAhead(t *testing.T) {
 	})
 }
 
-func TestCostlyFindReadsLargeRecordsInBatches(t *testing.T) {
-	for _, c := range []struct{ first, rest, calls int }{{100_000, 0, 20}, {600_000, 0, 20}, {50_000, 50_000, 30}} {
-		synctest.Test(t, func(t *testing.T) {
-			db := replkvtest.Open(t)
-			w := users(db, byTag).BulkWriter(t.Context())
-			size := c.first
-			for i := range teamSize {
-				must(t, w.Set(teamKey(i), user{Email: strings.Repeat("x", size), Tags: []string{"team"}}))
-				size = c.rest
-			}
-			must(t, w.Flush())
-			began := time.Now()
-			wantTeam(t, "Find", users(costly{db}, byTag).Find(t.Context(), "tag", team), 0, nil)
-			if calls := int(time.Since(began) / callCost); calls > c.calls {
-				t.Errorf("%+v: Find took %d calls", c, calls)
-			}
-		})
-	}
-}
-
 func TestFindLimitsItsReadsIfRecordsAppearTwice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const records = 96

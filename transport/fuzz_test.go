@@ -27,7 +27,7 @@ func fuzzMessage(kind uint8, b []byte) (m proto.Message, again proto.Message, er
 		if err := proto.Unmarshal(b, m); err != nil {
 			return nil, nil, err
 		}
-		r, err := new(Transport).validVote(Identity{}, m)
+		r, err := (&Transport{member: unattached()}).validVote(Identity{}, m)
 		if err != nil {
 			return m, nil, err
 		}
@@ -37,7 +37,7 @@ func fuzzMessage(kind uint8, b []byte) (m proto.Message, again proto.Message, er
 		if err := proto.Unmarshal(b, m); err != nil {
 			return nil, nil, err
 		}
-		r, err := new(Transport).validPreVote(Identity{}, m)
+		r, err := (&Transport{member: unattached()}).validPreVote(Identity{}, m)
 		if err != nil {
 			return m, nil, err
 		}
