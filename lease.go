@@ -9,13 +9,13 @@ import (
 	"math"
 	"time"
 
-	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/internal/member/lease"
 	"github.com/replkv/replkv/internal/member/read"
 	"github.com/replkv/replkv/internal/member/write"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/leasetable"
 )
 
 var _ kv.Lessor = (*DB)(nil)

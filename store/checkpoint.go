@@ -9,9 +9,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/replkv/replkv/internal/codec/format0"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/format0"
 	"github.com/replkv/replkv/store/internal/engine"
 	"github.com/replkv/replkv/store/internal/row"
 )

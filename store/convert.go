@@ -12,10 +12,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/replkv/replkv/internal/base/collection"
-	"github.com/replkv/replkv/internal/codec/format0"
 	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/format0"
 	"github.com/replkv/replkv/store/internal/index"
 	"github.com/replkv/replkv/store/internal/row"
 )

@@ -7,11 +7,11 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/internal/row"
+	"github.com/replkv/replkv/store/leasetable"
 )
 
 // Lease is the replicated part of a lease, which is the same on all members. Only the leader's

@@ -13,12 +13,12 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/internal/row"
+	"github.com/replkv/replkv/store/leasetable"
 )
 
 // timedLog applies entries of term 1 that tell the time, and keeps them.

@@ -7,9 +7,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/row"
+	"github.com/replkv/replkv/store/leasetable"
 )
 
 // This file reads leases outside of apply.

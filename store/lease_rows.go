@@ -7,10 +7,10 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/internal/row"
+	"github.com/replkv/replkv/store/leasetable"
 )
 
 // This file encodes the rows of the leases that are only on disk, and finds the rows of any lease.

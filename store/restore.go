@@ -7,10 +7,10 @@ import (
 	"io"
 	"math"
 
-	"github.com/replkv/replkv/internal/codec/format0"
 	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/format0"
 	"github.com/replkv/replkv/store/internal/row"
 )
 

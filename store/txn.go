@@ -10,9 +10,9 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/replkv/replkv/internal/codec/format0"
 	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/format0"
 	"github.com/replkv/replkv/store/internal/index"
 	"github.com/replkv/replkv/store/internal/row"
 )

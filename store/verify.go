@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/replkv/replkv/internal/codec/format0"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/format0"
 	"github.com/replkv/replkv/store/internal/row"
 	"github.com/replkv/replkv/store/internal/streamfs"
 )

@@ -106,13 +106,13 @@ var importRules = []importRule{
 	},
 	{
 		why:   "only one directory may use the engine, so that it can be replaced; files of format 0 are Pebble's in any case, and so is the interface of a file system",
-		but:   []string{"store", "internal/codec/format0", "internal/member/shadow", "internal/member/pinned"},
+		but:   []string{"store", "store/format0", "store/disk/shadow", "store/disk/pinned"},
 		never: []string{pebbleModule},
 	},
 	{
 		why:   "only the owners of the state and of the directory may know about format 0",
 		but:   []string{"store", "internal/member/datadir"},
-		never: []string{"./internal/codec/format0"},
+		never: []string{"./store/format0"},
 	},
 	{
 		why: "only the store itself, its log and its transport may use raft",

@@ -74,7 +74,7 @@ var ofLeases = []mutant{
 	},
 	{
 		name: "a lease on disk expires early",
-		file: "internal/codec/leasetable/deadline.go",
+		file: "store/leasetable/deadline.go",
 		old:  "uint64(l.Since) + uint64(l.Remaining.Milliseconds())",
 		new:  "uint64(l.Since) + uint64(l.Remaining.Milliseconds()) - 100",
 		by:   trial{pkg: "tests/expiry", run: "^TestOneUpgrade$", why: `is gone .* before its time`},

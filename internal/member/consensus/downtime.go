@@ -8,10 +8,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/leasetable"
 )
 
 // This file counts the time without a leader against keys with a TTL. That downtime lasts from the

@@ -19,9 +19,9 @@ import (
 	"github.com/replkv/replkv/internal/base/flight"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/bridge/vacancy"
-	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
+	"github.com/replkv/replkv/store/leasetable"
 	"github.com/replkv/replkv/store/raftlog"
 )
 

@@ -15,13 +15,13 @@ import (
 
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/bridge/vacancy"
-	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/leasetable"
 	"github.com/replkv/replkv/store/raftlog"
 	"github.com/replkv/replkv/transport"
 )

@@ -11,10 +11,10 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/input"
-	"github.com/replkv/replkv/internal/codec/format0"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/format0"
 )
 
 // A directory of format 0 is converted in three steps:

@@ -9,11 +9,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/codec/format0"
-	"github.com/replkv/replkv/internal/member/shadow"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/disk"
+	"github.com/replkv/replkv/store/disk/shadow"
+	"github.com/replkv/replkv/store/format0"
 	"github.com/replkv/replkv/store/raftlog"
 )
 

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/leasetable"
 )
 
 // never is above every deadline.

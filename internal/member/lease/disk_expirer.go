@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/wait"
-	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/leasetable"
 )
 
 // expirer proposes the end of the leases on disk while this member leads. It serves the classes of

@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/leasetable"
 )
 
 // withoutRoom is a member with one overdue lease, whose deletion is always refused.

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/wait"
-	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/leasetable"
 )
 
 // Pacer slows a member's writes with a TTL while the expiry of their class is behind. Ending a key

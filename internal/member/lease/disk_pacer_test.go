@@ -7,9 +7,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/leasetable"
 )
 
 // backlog is a Pacer whose class of one TTL is behind, and has the highest debt.

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/collection"
-	"github.com/replkv/replkv/internal/codec/leasetable"
 	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/leasetable"
 )
 
 // This file keeps the idle leases: those that have not been kept alive in this term, and about

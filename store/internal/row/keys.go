@@ -4,9 +4,9 @@ import (
 	"encoding/binary"
 	"fmt"
 
-	"github.com/replkv/replkv/internal/codec/format0"
 	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/kv"
+	"github.com/replkv/replkv/store/format0"
 )
 
 // The first byte of every Pebble key is its space. docs/internals/format.md describes the rows.
