@@ -10,20 +10,19 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/replkv/replkv/internal/base/wait"
-	"github.com/replkv/replkv/internal/bridge/vacancy"
 	"github.com/replkv/replkv/internal/rpc/dial"
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
 // Vacancy returns what a member needs to replace a leader whose process has ended.
-func (t *Transport) Vacancy() vacancy.Peers { return &t.vacancy }
+func (t *Transport) Vacancy() Failover { return &t.vacancy }
 
-// vacancyPeers implements vacancy.Peers and vacancy.Appends.
+// vacancyPeers implements Failover and Appends.
 type vacancyPeers struct {
 	newestStream
 	t     *Transport
 	lost  chan struct{} // capacity 1
-	voter vacancy.Voter // may be nil
+	voter FailoverVoter // may be nil
 }
 
 // connectionLost records that the peer has ended or refused a connection.
@@ -56,16 +55,16 @@ func (v *vacancyPeers) RefusedSince(id string, t time.Time) bool {
 	return p != nil && after(p.dialRefused.Load(), t)
 }
 
-func (v *vacancyPeers) Ask(ctx context.Context, id, addr string) (r vacancy.Report, err error) {
+func (v *vacancyPeers) Ask(ctx context.Context, id, addr string) (r FailoverReport, err error) {
 	err = v.t.call(ctx, id, addr, laneControl, v.t.cfg.Timeouts.Confirm, func(ctx context.Context, cc *grpc.ClientConn) error {
 		m, err := peerpb.NewPeerClient(cc).Confirm(ctx, promptIfBusy(&peerpb.ConfirmRequest{Vacancy: true}))
-		r = vacancy.Report{ID: id, Term: m.GetTerm(), Will: vacancy.Will(m.GetWill()), Gone: m.GetLeaderGone(), LogTerm: m.GetLogTerm(), LogIndex: m.GetLogIndex()}
+		r = FailoverReport{ID: id, Term: m.GetTerm(), Will: Will(m.GetWill()), Gone: m.GetLeaderGone(), LogTerm: m.GetLogTerm(), LogIndex: m.GetLogIndex()}
 		return cmp.Or(err, v.t.credible(r.Term, r.LogIndex))
 	})
 	return r, err
 }
 
-func (v *vacancyPeers) Answer(voter vacancy.Voter) { v.voter = voter }
+func (v *vacancyPeers) Answer(voter FailoverVoter) { v.voter = voter }
 
 // addReport completes the response to Ask.
 func (v *vacancyPeers) addReport(asker string, resp *peerpb.ConfirmResponse) {

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/replkv/replkv/internal/bridge/vacancy"
+	"github.com/replkv/replkv/transport"
 )
 
 const (
@@ -44,9 +44,11 @@ func TestTimers(t *testing.T) {
 }
 
 func TestWaits(t *testing.T) {
-	gone := func(id string) vacancy.Report { return vacancy.Report{ID: id, Will: vacancy.Willing, Gone: true} }
+	gone := func(id string) transport.FailoverReport {
+		return transport.FailoverReport{ID: id, Will: transport.Willing, Gone: true}
+	}
 	among := func(own string, missing bool) Vacancy {
-		return Vacancy{Own: gone(own), Others: []vacancy.Report{gone("b")}, Voters: 3, Missing: missing, Exchange: 10 * ms}
+		return Vacancy{Own: gone(own), Others: []transport.FailoverReport{gone("b")}, Voters: 3, Missing: missing, Exchange: 10 * ms}
 	}
 	delay := func(timing Timing, v Vacancy) time.Duration {
 		pause, campaigns := defaults(timing).Delay(v, 0)
@@ -57,7 +59,7 @@ func TestWaits(t *testing.T) {
 	}
 	late := among("a", false)
 	late.Own.Term, late.Others[0].Term = 2, 2
-	late.Others = append(late.Others, vacancy.Report{ID: "c", Term: 1, Will: vacancy.Willing})
+	late.Others = append(late.Others, transport.FailoverReport{ID: "c", Term: 1, Will: transport.Willing})
 	for name, test := range map[string]struct{ got, want time.Duration }{
 		"a silent leader, at the earliest": {defaults(Timing{}).GiveUp(0), s},
 		"a silent leader, at the latest":   {defaults(Timing{}).GiveUp(1), 1250 * ms},
@@ -77,7 +79,9 @@ func TestWaits(t *testing.T) {
 }
 
 func TestPreVotes(t *testing.T) {
-	log := func(id string, index uint64) *vacancy.Report { return &vacancy.Report{ID: id, LogIndex: index} }
+	log := func(id string, index uint64) *transport.FailoverReport {
+		return &transport.FailoverReport{ID: id, LogIndex: index}
+	}
 	own := *log("c", 5)
 	for name, test := range map[string]struct {
 		asker   Asker

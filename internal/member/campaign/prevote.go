@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/busy"
-	"github.com/replkv/replkv/internal/bridge/vacancy"
 	"github.com/replkv/replkv/internal/member/timeouts"
+	"github.com/replkv/replkv/transport"
 )
 
 // The objections to a request for a pre-vote. Each lasts only for a while, because the candidate
@@ -45,13 +45,13 @@ func (t Timing) Distrust(a Asker) error {
 // support, and the member holds back its own campaign. The fixed order decides between requests
 // that overlap.
 type Contest struct {
-	Age       time.Duration   // since this member could first have granted a pre-vote
-	Backed    *vacancy.Report // the other member that it supports, or nil
-	BackedFor time.Duration   // since it has last granted that one a pre-vote
+	Age       time.Duration             // since this member could first have granted a pre-vote
+	Backed    *transport.FailoverReport // the other member that it supports, or nil
+	BackedFor time.Duration             // since it has last granted that one a pre-vote
 
 	// These describe a request that raft would grant. Candidate is nil if there is none.
-	Candidate *vacancy.Report
-	Own       vacancy.Report
+	Candidate *transport.FailoverReport
+	Own       transport.FailoverReport
 	Overlaps  bool // this member is asking the candidate too, or has got a pre-vote from another
 	Standing  bool // this member has passed the pre-vote, and asks for votes
 }
@@ -85,4 +85,6 @@ func (t Timing) Objection(c Contest) error {
 // winsTie is the fixed order of a contest: the longest log, and then the highest ID. raft goes
 // through the voters in the order of the configuration, and stores its own vote when it reaches
 // itself. So a late one overlaps that with its requests.
-func winsTie(a, b vacancy.Report) bool { return cmp.Or(compareLogs(a, b), cmp.Compare(a.ID, b.ID)) > 0 }
+func winsTie(a, b transport.FailoverReport) bool {
+	return cmp.Or(compareLogs(a, b), cmp.Compare(a.ID, b.ID)) > 0
+}

@@ -5,14 +5,14 @@ import (
 	"slices"
 	"time"
 
-	"github.com/replkv/replkv/internal/bridge/vacancy"
 	"github.com/replkv/replkv/internal/member/timeouts"
+	"github.com/replkv/replkv/transport"
 )
 
 // Vacancy is what the followers of a leader that is gone have reported.
 type Vacancy struct {
-	Own      vacancy.Report
-	Others   []vacancy.Report // of those that have answered or failed to
+	Own      transport.FailoverReport
+	Others   []transport.FailoverReport // of those that have answered or failed to
 	Voters   int
 	Missing  bool          // the first request to a follower is still on its way
 	Exchange time.Duration // how long it took until a majority agreed
@@ -36,19 +36,19 @@ func (t Timing) Delay(v Vacancy, chance float64) (pause time.Duration, campaigns
 	pause = time.Duration(float64(rank) * spread * float64(t.step()+2*v.Exchange))
 	// A follower may go first if it has not answered, or if it is still in the previous term, where
 	// its log can grow.
-	if v.Missing || slices.ContainsFunc(v.Others, func(r vacancy.Report) bool { return r.Will >= vacancy.Reluctant && r.Term < v.Own.Term }) {
+	if v.Missing || slices.ContainsFunc(v.Others, func(r transport.FailoverReport) bool { return r.Will >= transport.Reluctant && r.Term < v.Own.Term }) {
 		pause += v.Exchange + timeouts.PollWaiting.Of(t.ElectionTimeout)
 	}
 	return pause, true
 }
 
-func compareLogs(a, b vacancy.Report) int {
+func compareLogs(a, b transport.FailoverReport) int {
 	return cmp.Or(cmp.Compare(a.LogTerm, b.LogTerm), cmp.Compare(a.LogIndex, b.LogIndex))
 }
 
 // precedes is the order of the candidates for a vacancy: the longest log, then the most willing
 // member, then the lowest ID.
-func precedes(a, b vacancy.Report) bool {
+func precedes(a, b transport.FailoverReport) bool {
 	return cmp.Or(compareLogs(a, b), cmp.Compare(a.Will, b.Will), cmp.Compare(b.ID, a.ID)) > 0
 }
 
@@ -67,9 +67,9 @@ func (v *Vacancy) rank() (rank int, ok bool) {
 			votes++
 		}
 		// One that has not found the leader gone may be about to.
-		if r.Will >= vacancy.Reluctant && precedes(r, own) {
+		if r.Will >= transport.Reluctant && precedes(r, own) {
 			rank++
 		}
 	}
-	return rank, own.Gone && own.Will >= vacancy.Reluctant && votes > v.Voters/2
+	return rank, own.Gone && own.Will >= transport.Reluctant && votes > v.Voters/2
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/wait"
-	"github.com/replkv/replkv/internal/bridge/vacancy"
 	"github.com/replkv/replkv/internal/member/campaign"
 	"github.com/replkv/replkv/internal/member/timeouts"
+	"github.com/replkv/replkv/transport"
 )
 
 // goneWatch replaces a leader whose process has ended, without waiting for a timeout. Package
@@ -31,10 +31,10 @@ import (
 // make a crash look like lost data.
 type goneWatch struct {
 	node  *Node
-	peers vacancy.Peers
+	peers transport.Failover
 	// found is this member's report while it finds its leader gone. It does not follow the log, so
 	// that all members rank the same reports.
-	found   atomic.Pointer[vacancy.Report]
+	found   atomic.Pointer[transport.FailoverReport]
 	term    atomic.Uint64            // the latest term whose leader it has found gone, unless that was wrong
 	vacant  atomic.Bool              // it has found its leader gone, and is waiting for the election
 	deposed atomic.Pointer[Election] // of the latest leader whose term has ended that way; may be nil
@@ -92,13 +92,13 @@ func (g *goneWatch) check(ctx context.Context, l Leader, e Election) {
 
 // fill publishes the finding that the term of own has no leader, and campaigns after this member's
 // delay. The finding stands until ctx is done. former is the leader that is gone.
-func (g *goneWatch) fill(ctx context.Context, former string, own vacancy.Report) {
+func (g *goneWatch) fill(ctx context.Context, former string, own transport.FailoverReport) {
 	n := g.node
 	own.Gone = true
 	g.found.Store(&own)
 	defer g.found.Store(nil)
 	follows := func() bool {
-		return ctx.Err() == nil && n.Raft().State() == raft.Follower && n.Raft().CurrentTerm() == own.Term && g.will() >= vacancy.Reluctant
+		return ctx.Err() == nil && n.Raft().State() == raft.Follower && n.Raft().CurrentTerm() == own.Term && g.will() >= transport.Reluctant
 	}
 	if g.awaitDelay(ctx, former, own) && g.peers.Campaign(ctx, follows) {
 		g.stood = own.Term
@@ -128,7 +128,7 @@ func (g *goneWatch) rankAgain(e Election) {
 		lost := g.refused.Load() == term && !n.ballot.promised(term, n.cfg.ID)
 		if lost || time.Since(began) > n.timing().RankAgain() {
 			if n.Raft().State() != raft.Follower { // raft lets a candidate start over only after its timeout
-				own.Will = vacancy.Declines
+				own.Will = transport.Declines
 			}
 			defer context.AfterFunc(leadership, cancel)()
 			g.fill(ctx, e.LeaderID, own)
@@ -156,7 +156,7 @@ func (g *goneWatch) isGone(ctx context.Context, l Leader, e Election) bool {
 		r, err := g.peers.Ask(ctx, l.ID, l.Addr)
 		switch {
 		case err == nil:
-			if r.Will == vacancy.Leads {
+			if r.Will == transport.Leads {
 				g.term.Store(0)
 			}
 			return r.Resigned(e.Term)
@@ -170,12 +170,12 @@ func (g *goneWatch) isGone(ctx context.Context, l Leader, e Election) bool {
 
 // awaitDelay follows the reports of the other followers, and returns true once this member should
 // campaign.
-func (g *goneWatch) awaitDelay(ctx context.Context, leader string, own vacancy.Report) bool {
+func (g *goneWatch) awaitDelay(ctx context.Context, leader string, own transport.FailoverReport) bool {
 	n := g.node
 	voters := g.node.Voters()
 	began := time.Now()
 	others := n.otherFollowers(voters, leader)
-	reports, latest := make(chan vacancy.Report), map[string]vacancy.Report{}
+	reports, latest := make(chan transport.FailoverReport), map[string]transport.FailoverReport{}
 	for _, v := range others {
 		g.peers.Prepare(string(v.ID))
 		n.cfg.Go(func() { g.poll(ctx, v, reports) })
@@ -190,7 +190,7 @@ func (g *goneWatch) awaitDelay(ctx context.Context, leader string, own vacancy.R
 			return true
 		case r := <-reports:
 			if n.CheckCandidate(r.ID) != nil {
-				r.Will = vacancy.Declines
+				r.Will = transport.Declines
 			}
 			latest[r.ID] = r
 		}
@@ -206,11 +206,11 @@ func (g *goneWatch) awaitDelay(ctx context.Context, leader string, own vacancy.R
 }
 
 // poll sends a follower's reports until ctx is done. After a failure, that report is empty.
-func (g *goneWatch) poll(ctx context.Context, v raft.Server, reports chan<- vacancy.Report) {
+func (g *goneWatch) poll(ctx context.Context, v raft.Server, reports chan<- transport.FailoverReport) {
 	for pause := time.Millisecond; ctx.Err() == nil; pause = min(2*pause, timeouts.PollPeer.Of(g.node.cfg.ElectionTimeout)) {
 		r, err := g.peers.Ask(ctx, string(v.ID), string(v.Address))
 		if err != nil {
-			r = vacancy.Report{ID: string(v.ID)}
+			r = transport.FailoverReport{ID: string(v.ID)}
 		}
 		select {
 		case reports <- r:
@@ -221,7 +221,7 @@ func (g *goneWatch) poll(ctx context.Context, v raft.Server, reports chan<- vaca
 }
 
 // report returns this member's report for another one.
-func (g *goneWatch) report(asker string) vacancy.Report {
+func (g *goneWatch) report(asker string) transport.FailoverReport {
 	n := g.node
 	term := n.Raft().CurrentTerm()
 	if found := g.found.Load(); found != nil && found.Term == term {
@@ -230,12 +230,12 @@ func (g *goneWatch) report(asker string) vacancy.Report {
 		return r
 	}
 	end := n.log.end()
-	return vacancy.Report{ID: n.cfg.ID, Term: term, Will: g.will(), LogTerm: end.Term, LogIndex: end.Index}
+	return transport.FailoverReport{ID: n.cfg.ID, Term: term, Will: g.will(), LogTerm: end.Term, LogIndex: end.Index}
 }
 
-func (g *goneWatch) will() vacancy.Will {
+func (g *goneWatch) will() transport.Will {
 	if g.node.Raft().State() == raft.Leader {
-		return vacancy.Leads
+		return transport.Leads
 	}
 	return g.node.voter.Will()
 }
@@ -257,13 +257,13 @@ func (n *Node) ExpectElection() {
 	}
 }
 
-// answers implements vacancy.Voter.
+// answers implements transport.FailoverVoter.
 type answers struct{ node *Node }
 
-func (a answers) Report(asker string) vacancy.Report { return a.node.gone.report(asker) }
-func (a answers) Refused(term uint64)                { a.node.gone.noteRefusal(term) }
+func (a answers) Report(asker string) transport.FailoverReport { return a.node.gone.report(asker) }
+func (a answers) Refused(term uint64)                          { a.node.gone.noteRefusal(term) }
 
-func (a answers) Supports(candidate vacancy.Report) bool {
+func (a answers) Supports(candidate transport.FailoverReport) bool {
 	supports := a.node.preVotes.supports(candidate)
 	if supports {
 		a.node.prepare(candidate.ID)

@@ -18,11 +18,11 @@ import (
 	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/flight"
 	"github.com/replkv/replkv/internal/base/wait"
-	"github.com/replkv/replkv/internal/bridge/vacancy"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 	"github.com/replkv/replkv/store/leasetable"
 	"github.com/replkv/replkv/store/raftlog"
+	"github.com/replkv/replkv/transport"
 )
 
 // Config configures a Node.
@@ -47,7 +47,7 @@ type Config struct {
 	Revived func(founded store.State) bool
 
 	// Vacancy lets the node replace a leader at once when its process has ended. It may be nil.
-	Vacancy vacancy.Peers
+	Vacancy transport.Failover
 
 	// Ctx is canceled when the member stops. Calls made after that return its cause.
 	Ctx context.Context

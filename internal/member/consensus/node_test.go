@@ -14,7 +14,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/wait"
-	"github.com/replkv/replkv/internal/bridge/vacancy"
 	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/testkit/sweep"
@@ -110,7 +109,7 @@ func (bystander) CountsDowntime() bool                             { return true
 func (bystander) CountDowntime() error                             { return nil }
 func (bystander) Denies(func(condition.Grade) bool) error          { return nil }
 func (bystander) RecordDiverged(evidence string) error             { return errors.New(evidence) }
-func (bystander) Will() vacancy.Will                               { return vacancy.Reluctant }
+func (bystander) Will() transport.Will                             { return transport.Reluctant }
 func (bystander) CheckMajority() error                             { return nil }
 func (bystander) Stopping() bool                                   { return false }
 func (bystander) MayVote() error                                   { return nil }

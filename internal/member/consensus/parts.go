@@ -7,7 +7,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/bridge/vacancy"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
@@ -74,7 +73,7 @@ type Voter interface {
 	// MayVote returns an error while this member must not vote or start an election.
 	MayVote() error
 	// Will says whether this member would campaign if its leader were gone.
-	Will() vacancy.Will
+	Will() transport.Will
 	// CheckMajority returns an error while this leader must refuse the writes of callers.
 	CheckMajority() error
 	// Stopping reports whether the member is shutting down.

@@ -8,9 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/wait"
-	"github.com/replkv/replkv/internal/bridge/vacancy"
 	"github.com/replkv/replkv/internal/member/campaign"
 	"github.com/replkv/replkv/internal/member/timeouts"
+	"github.com/replkv/replkv/transport"
 )
 
 // preVotes keeps two members from passing the pre-vote for one term. raft grants any number of
@@ -22,7 +22,7 @@ type preVotes struct {
 	mu       sync.Mutex // guards the fields below
 	term     uint64     // the latest one for which this member has asked, or has been asked
 	began    time.Time  // when it could first have granted a pre-vote for term; zero before that
-	backed   *vacancy.Report
+	backed   *transport.FailoverReport
 	backedAt time.Time
 	granted  bool           // another member has granted this one a pre-vote
 	asking   map[string]int // this member's requests that are on their way, by the receiver's ID
@@ -35,7 +35,7 @@ const contestGraces = 3
 
 // contestLocked returns the contest for term, which is empty if that term is over. candidate is nil
 // unless it asks for a pre-vote.
-func (v *preVotes) contestLocked(term uint64, candidate *vacancy.Report) campaign.Contest {
+func (v *preVotes) contestLocked(term uint64, candidate *transport.FailoverReport) campaign.Contest {
 	n := v.node
 	if term < v.term {
 		return campaign.Contest{}
@@ -53,7 +53,7 @@ func (v *preVotes) contestLocked(term uint64, candidate *vacancy.Report) campaig
 			v.began, c.Age = time.Now(), 0
 		}
 		end, campaigns := n.log.end(), n.Raft().State() == raft.Candidate
-		c.Own = vacancy.Report{ID: n.cfg.ID, LogTerm: end.Term, LogIndex: end.Index}
+		c.Own = transport.FailoverReport{ID: n.cfg.ID, LogTerm: end.Term, LogIndex: end.Index}
 		c.Overlaps = campaigns && (v.asking[candidate.ID] > 0 || v.granted)
 		c.Standing = campaigns && n.Raft().CurrentTerm() == term
 	}
@@ -61,7 +61,7 @@ func (v *preVotes) contestLocked(term uint64, candidate *vacancy.Report) campaig
 }
 
 // supports reports whether a pre-vote that raft has granted may be sent.
-func (v *preVotes) supports(candidate vacancy.Report) bool {
+func (v *preVotes) supports(candidate transport.FailoverReport) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	objection := v.node.timing().Objection(v.contestLocked(candidate.Term, &candidate))

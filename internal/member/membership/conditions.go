@@ -8,7 +8,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/wait"
-	"github.com/replkv/replkv/internal/bridge/vacancy"
 	"github.com/replkv/replkv/internal/member/condition"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/timeouts"
@@ -95,14 +94,14 @@ func (g *Group) Successor() kv.Member {
 }
 
 // Will says whether this member would take the place of a leader that is gone.
-func (g *Group) Will() vacancy.Will {
+func (g *Group) Will() transport.Will {
 	switch {
 	case g.MayVote() != nil, !g.cfg.Node.IsVoter(g.cfg.ID), g.standing.get().Stopping, g.cfg.Dir.Denies(condition.Grade.MayLead) != nil:
-		return vacancy.Declines
+		return transport.Declines
 	case g.cfg.AvoidLeading:
-		return vacancy.Reluctant
+		return transport.Reluctant
 	}
-	return vacancy.Willing
+	return transport.Willing
 }
 
 // Resign transfers leadership to another voter if this member is the leader and another voter

@@ -1,13 +1,13 @@
-package vacancy
+package transport
 
 import (
 	"context"
 	"time"
 )
 
-// Peers is what the transport does for a member that fills a vacancy. It is not part of that
+// Failover is what the transport does for a member that fills a vacancy. It is not part of that
 // package's API.
-type Peers interface {
+type Failover interface {
 	// Lost receives a value when a peer has ended or refused a connection.
 	Lost() <-chan struct{}
 	// LostSince reports whether this peer has done so after a time.
@@ -16,9 +16,9 @@ type Peers interface {
 	// after a time.
 	RefusedSince(id string, t time.Time) bool
 	// Ask probes a member for its report.
-	Ask(ctx context.Context, id, addr string) (Report, error)
+	Ask(ctx context.Context, id, addr string) (FailoverReport, error)
 	// Answer sets who answers the other members. It must be called before requests arrive.
-	Answer(Voter)
+	Answer(FailoverVoter)
 	// Prepare begins to open the connection that carries entries and writes to a peer.
 	Prepare(id string)
 	// Campaign makes raft campaign without a pre-vote, unless may returns false. raft handles no
@@ -26,13 +26,13 @@ type Peers interface {
 	Campaign(ctx context.Context, may func() bool) bool
 }
 
-// Voter is the member behind a transport. Its methods must not block.
-type Voter interface {
+// FailoverVoter is the member behind a transport. Its methods must not block.
+type FailoverVoter interface {
 	// Report answers Ask.
-	Report(asker string) Report
+	Report(asker string) FailoverReport
 	// Supports is called when raft has granted a pre-vote, and reports whether the candidate may be
 	// told so.
-	Supports(candidate Report) bool
+	Supports(candidate FailoverReport) bool
 	// Refused is called when the candidate of a term has not got this member's vote.
 	Refused(term uint64)
 }

@@ -1,21 +1,22 @@
-// Package vacancy has what members tell each other when they replace a leader, beyond raft's own
+package transport
+
+// This file has what members tell each other when they replace a leader, beyond raft's own
 // requests. Package campaign decides with it, and docs/internals/cluster.md describes the
 // mechanism.
-package vacancy
 
 // Will says whether a member would campaign. The numbers are part of the protocol between members.
 type Will uint32
 
 const (
-	Unknown   Will = iota // no member sends it
-	Leads                 // it is the leader
-	Declines              // it may not vote or lead, or is stopping
-	Reluctant             // it avoids leading
+	WillUnknown Will = iota // no member sends it
+	Leads                   // it is the leader
+	Declines                // it may not vote or lead, or is stopping
+	Reluctant               // it avoids leading
 	Willing
 )
 
-// Report is what a member says about itself and its leader.
-type Report struct {
+// FailoverReport is what a member says about itself and its leader.
+type FailoverReport struct {
 	ID   string
 	Term uint64
 	Will Will
@@ -28,4 +29,4 @@ type Report struct {
 
 // Resigned reports whether r, from the leader of term, shows that it no longer leads, and knows no
 // later election. That is the answer of a process that has started again.
-func (r Report) Resigned(term uint64) bool { return r.Term == term && r.Will > Leads }
+func (r FailoverReport) Resigned(term uint64) bool { return r.Term == term && r.Will > Leads }

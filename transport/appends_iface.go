@@ -1,4 +1,4 @@
-package vacancy
+package transport
 
 import "context"
 
@@ -14,4 +14,4 @@ type Appends interface {
 }
 
 // AppendsOf returns that part of p.
-func AppendsOf(p Peers) Appends { return p.(Appends) }
+func AppendsOf(p Failover) Appends { return p.(Appends) }
