@@ -9,9 +9,9 @@ import (
 	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/consensus"
-	"github.com/replkv/replkv/internal/member/feed"
 	"github.com/replkv/replkv/internal/member/lease"
 	"github.com/replkv/replkv/internal/member/membership"
+	"github.com/replkv/replkv/internal/member/transfer"
 )
 
 // EventListener contains functions that the store calls to inform operators. Any of them may be
@@ -128,7 +128,7 @@ func (db *DB) reportQuota(exceeded bool, stateBytes int64) {
 type observer struct {
 	group   *membership.Group
 	leases  *lease.Leases
-	feeds   *feed.Feeds
+	feeds   *transfer.Feeds
 	events  *events
 	counts  *counts
 	log     *slog.Logger

@@ -1,7 +1,7 @@
 package transport
 
 // This file has what members tell each other when they replace a leader, beyond raft's own
-// requests. Package campaign decides with it, and docs/internals/cluster.md describes the
+// requests. Package election decides with it, and docs/internals/cluster.md describes the
 // mechanism.
 
 // Will says whether a member would campaign. The numbers are part of the protocol between members.

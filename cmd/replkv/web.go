@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/member/budget"
+	"github.com/replkv/replkv/internal/member/sizing"
 	"github.com/replkv/replkv/internal/serve/netlimit"
 	"github.com/replkv/replkv/internal/serve/web"
 )
@@ -55,7 +55,7 @@ func (m *member) webServer(db *replkv.DB, l net.Listener, limits *netlimit.Liste
 		opts = append(opts, replkv.Authorize(m.refuseRevoked))
 	}
 	port.Handler = db.ClientHandler(opts...).(*web.Handler)
-	return scheme + url, func() error { return port.Serve(l, budget.Here().Sizes(0).Budget, db.Done()) }
+	return scheme + url, func() error { return port.Serve(l, sizing.Here().Sizes(0).Budget, db.Done()) }
 }
 
 // refuseRevoked covers the connections that are older than the revocation of their certificate.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/member/budget"
+	"github.com/replkv/replkv/internal/member/sizing"
 )
 
 // Flags is a command's set of flags. The two commands use different libraries for it.
@@ -36,7 +36,7 @@ func DefineScrubInterval(f Flags, p *time.Duration) {
 // may restore itself in Open, which takes long, and which the next start repeats if the process
 // exits meanwhile. Open also limits the heap of the process, and adjusts that limit until ctx is done.
 func Open(ctx context.Context, cfg replkv.Config) (*replkv.DB, error) {
-	budget.LimitHeap(ctx, cfg.CacheBytes, cfg.Logger)
+	sizing.LimitHeap(ctx, cfg.CacheBytes, cfg.Logger)
 	if !cfg.Archive.RestoreEmpty {
 		return replkv.Open(cfg)
 	}

@@ -4,7 +4,7 @@ package main
 var ofMembers = []mutant{
 	{
 		name: "an election begins on one follower's word",
-		file: "internal/member/campaign/rank.go",
+		file: "internal/member/election/rank.go",
 		old:  "votes > v.Voters/2",
 		new:  "votes > 0",
 		by:   trial{pkg: "tests/cluster", run: "^TestWorkingLeaderOutlastsBrokenConnections$", why: `a working leader was deposed`},
@@ -18,7 +18,7 @@ var ofMembers = []mutant{
 	},
 	{
 		name: "a member that may not vote keeps raising its term",
-		file: "internal/member/campaign/campaign.go",
+		file: "internal/member/election/campaign.go",
 		old:  "case m.Abstains && m.SoleVoter:",
 		new:  "case false:",
 		by:   trial{pkg: "tests/cluster", run: "^TestFirstMemberDoesNotLeadAgain$", why: `it is the candidate of term`},

@@ -27,7 +27,7 @@ import (
 	"github.com/replkv/replkv/etcd/internal/roster"
 	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/internal/cli"
-	"github.com/replkv/replkv/internal/member/budget"
+	"github.com/replkv/replkv/internal/member/sizing"
 	"github.com/replkv/replkv/internal/rpc/dial"
 	"github.com/replkv/replkv/internal/serve/netlimit"
 )
@@ -325,4 +325,4 @@ type stoppedStream struct {
 func (s stoppedStream) Context() context.Context { return s.ctx }
 
 // memory returns the memory of the machine or container in bytes, or 0 if it is unknown.
-func memory() int64 { return budget.Here().Memory }
+func memory() int64 { return sizing.Here().Memory }

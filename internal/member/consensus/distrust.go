@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/wait"
-	"github.com/replkv/replkv/internal/member/campaign"
+	"github.com/replkv/replkv/internal/member/election"
 	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/transport"
 )
@@ -294,7 +294,7 @@ func (n *Node) CheckLeader(term uint64) error {
 // of leadership needs no pre-votes, so an operator can still make that member the leader.
 func (n *Node) CheckCandidate(id string) error {
 	d := n.distrust
-	asker := campaign.Asker{Leaderless: time.Since(n.Raft().LastContact()), Doubted: d.successors.doubts(id), Unreachable: n.gone.stillRefuses(id)}
+	asker := election.Asker{Leaderless: time.Since(n.Raft().LastContact()), Doubted: d.successors.doubts(id), Unreachable: n.gone.stillRefuses(id)}
 	d.mu.Lock()
 	r, ok := d.replaced[id]
 	d.mu.Unlock()

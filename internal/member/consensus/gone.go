@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/wait"
-	"github.com/replkv/replkv/internal/member/campaign"
+	"github.com/replkv/replkv/internal/member/election"
 	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/transport"
 )
@@ -195,7 +195,7 @@ func (g *goneWatch) awaitDelay(ctx context.Context, leader string, own transport
 			latest[r.ID] = r
 		}
 		since := cmp.Or(agreed, time.Now())
-		reported := campaign.Vacancy{Own: own, Others: slices.Collect(maps.Values(latest)), Voters: len(voters),
+		reported := election.Vacancy{Own: own, Others: slices.Collect(maps.Values(latest)), Voters: len(voters),
 			Missing: len(latest) < len(others), Exchange: since.Sub(began)}
 		due = nil
 		if delay, campaigns := n.timing().Delay(reported, chance); campaigns {

@@ -8,14 +8,14 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/wait"
-	"github.com/replkv/replkv/internal/member/campaign"
+	"github.com/replkv/replkv/internal/member/election"
 	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/transport"
 )
 
 // preVotes keeps two members from passing the pre-vote for one term. raft grants any number of
 // pre-votes, also while it asks for them itself. In a busy process, both followers would pass and
-// split the vote. campaign.Contest decides.
+// split the vote. election.Contest decides.
 type preVotes struct {
 	node *Node
 
@@ -35,10 +35,10 @@ const contestGraces = 3
 
 // contestLocked returns the contest for term, which is empty if that term is over. candidate is nil
 // unless it asks for a pre-vote.
-func (v *preVotes) contestLocked(term uint64, candidate *transport.FailoverReport) campaign.Contest {
+func (v *preVotes) contestLocked(term uint64, candidate *transport.FailoverReport) election.Contest {
 	n := v.node
 	if term < v.term {
-		return campaign.Contest{}
+		return election.Contest{}
 	}
 	forgotten := !v.began.IsZero() && time.Since(v.began) > contestGraces*n.timing().Grace()
 	if term > v.term || forgotten {
@@ -47,7 +47,7 @@ func (v *preVotes) contestLocked(term uint64, candidate *transport.FailoverRepor
 		v.backed = nil
 		v.granted = false
 	}
-	c := campaign.Contest{Age: time.Since(v.began), Backed: v.backed, BackedFor: time.Since(v.backedAt), Candidate: candidate}
+	c := election.Contest{Age: time.Since(v.began), Backed: v.backed, BackedFor: time.Since(v.backedAt), Candidate: candidate}
 	if candidate != nil {
 		if v.began.IsZero() {
 			v.began, c.Age = time.Now(), 0
@@ -65,7 +65,7 @@ func (v *preVotes) supports(candidate transport.FailoverReport) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	objection := v.node.timing().Objection(v.contestLocked(candidate.Term, &candidate))
-	if objection == campaign.ErrSelfFirst { // the candidate has given up its leader, so it would grant a request
+	if objection == election.ErrSelfFirst { // the candidate has given up its leader, so it would grant a request
 		close(v.retry)
 		v.retry = make(chan struct{})
 	}

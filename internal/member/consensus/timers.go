@@ -3,28 +3,28 @@ package consensus
 import (
 	"github.com/hashicorp/raft"
 
-	"github.com/replkv/replkv/internal/member/campaign"
+	"github.com/replkv/replkv/internal/member/election"
 )
 
-// This file sets raft's timers while it runs. Package campaign decides.
+// This file sets raft's timers while it runs. Package election decides.
 
 // timing returns the settings and measurements that hold at the moment.
-func (n *Node) timing() campaign.Timing {
-	return campaign.Timing{ElectionTimeout: n.cfg.ElectionTimeout, HeartbeatInterval: n.cfg.HeartbeatInterval, Alone: n.cfg.Alone,
+func (n *Node) timing() election.Timing {
+	return election.Timing{ElectionTimeout: n.cfg.ElectionTimeout, HeartbeatInterval: n.cfg.HeartbeatInterval, Alone: n.cfg.Alone,
 		Allowance: n.cfg.Busy.Allowance(), Sync: n.delays.expected(), LeaderGone: n.gone.vacant.Load()}
 }
 
 // member returns the state on which raft's timers depend.
-func (n *Node) member() campaign.Member {
-	m := campaign.Member{Abstains: n.voter.MayVote() != nil}
+func (n *Node) member() election.Member {
+	m := election.Member{Abstains: n.voter.MayVote() != nil}
 	if m.Abstains {
 		m.SoleVoter = n.soleVoter()
 	}
 	switch n.Raft().State() {
 	case raft.Leader:
-		m.Role = campaign.Leader
+		m.Role = election.Leader
 	case raft.Candidate:
-		m.Role = campaign.Candidate
+		m.Role = election.Candidate
 	}
 	return m
 }
@@ -34,14 +34,14 @@ func (n *Node) retime() {
 	n.retiming.Lock()
 	defer n.retiming.Unlock()
 	c := n.Raft().ReloadableConfig()
-	current := campaign.Timers{Heartbeat: c.HeartbeatTimeout, Election: c.ElectionTimeout}
+	current := election.Timers{Heartbeat: c.HeartbeatTimeout, Election: c.ElectionTimeout}
 	timers := n.timing().Timers(n.member(), current)
 	if timers == current {
 		return
 	}
 	c.HeartbeatTimeout, c.ElectionTimeout = timers.Heartbeat, timers.Election
 	n.reload(c)
-	if c.ElectionTimeout == campaign.Endless && n.Raft().State() == raft.Candidate {
+	if c.ElectionTimeout == election.Endless && n.Raft().State() == raft.Candidate {
 		n.wakeRaftLocked()
 	}
 }

@@ -10,8 +10,8 @@ import (
 
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/condition"
-	"github.com/replkv/replkv/internal/member/feed"
 	"github.com/replkv/replkv/internal/member/timeouts"
+	"github.com/replkv/replkv/internal/member/transfer"
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
@@ -36,7 +36,7 @@ var subjects = []peerpb.Subject{peerpb.Subject_SUBJECT_CHAIN, peerpb.Subject_SUB
 // comparer compares this member's state with those of the others.
 type comparer struct {
 	cfg   *Config
-	rate  *feed.Rate
+	rate  *transfer.Rate
 	found chan<- struct{} // signaled when this member has been outvoted
 	hurry chan struct{}   // ends the pause between two rounds; capacity 1
 	busy  wait.Lock       // held while all data is being compared
@@ -80,7 +80,7 @@ type difference struct {
 	checked  time.Time
 }
 
-func newComparer(cfg *Config, rate *feed.Rate, found chan<- struct{}) *comparer {
+func newComparer(cfg *Config, rate *transfer.Rate, found chan<- struct{}) *comparer {
 	return &comparer{cfg: cfg, rate: rate, found: found, hurry: make(chan struct{}, 1), busy: wait.NewLock(), differences: map[peerpb.Subject]*difference{},
 		chainUnknown: "the members have not been compared yet"}
 }

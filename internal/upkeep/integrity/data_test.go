@@ -10,7 +10,7 @@ import (
 
 	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/internal/member/datadir"
-	"github.com/replkv/replkv/internal/member/feed"
+	"github.com/replkv/replkv/internal/member/transfer"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/raftlog"
@@ -59,7 +59,7 @@ func TestRepairTrustsOnlyComparedPeers(t *testing.T) {
 	}
 	defer dir.Close()
 	p.keeper = New(Config{ID: "self", ElectionTimeout: time.Minute, Dir: dir, Node: p, Peers: p, FSM: p,
-		Demand: &feed.Demand{Calls: func() uint64 { return 0 }}, Failing: failing.NewBoard(logger), Logger: logger})
+		Demand: &transfer.Demand{Calls: func() uint64 { return 0 }}, Failing: failing.NewBoard(logger), Logger: logger})
 	trusted, err := p.keeper.compares.data(t.Context(), toRepair)
 	if want := []string{"self", "equal"}; err != nil || !slices.Equal(trusted, want) {
 		t.Errorf("trusts %v (%v), want %v", trusted, err, want)

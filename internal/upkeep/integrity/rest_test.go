@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/replkv/replkv/internal/member/feed"
+	"github.com/replkv/replkv/internal/member/transfer"
 )
 
 type peersOnTrial struct {
@@ -19,7 +19,7 @@ func TestOnlyAQuietFirstComparisonSkipsItsRest(t *testing.T) {
 	for _, onTrial := range []bool{false, true} {
 		for _, busy := range []bool{false, true} {
 			synctest.Test(t, func(t *testing.T) {
-				c := newComparer(&Config{Peers: peersOnTrial{onTrial: onTrial}}, &feed.Rate{PerSecond: scrubBytesPerSecond}, nil)
+				c := newComparer(&Config{Peers: peersOnTrial{onTrial: onTrial}}, &transfer.Rate{PerSecond: scrubBytesPerSecond}, nil)
 				slice := &round{answers: []answer{{idle: false}}, took: 10 * time.Millisecond}
 				slice.own.bytes = scrubBytesPerSecond
 				began := time.Now()

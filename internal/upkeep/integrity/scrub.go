@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/wait"
-	"github.com/replkv/replkv/internal/member/feed"
+	"github.com/replkv/replkv/internal/member/transfer"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -57,7 +57,7 @@ func finished(result error) bool { return result == nil || errors.Is(result, kv.
 // scrubber runs one scrub at a time.
 type scrubber struct {
 	cfg      *Config
-	rate     *feed.Rate
+	rate     *transfer.Rate
 	compares *comparer
 	found    chan<- struct{}             // signaled when a scrub has found damage or a difference
 	status   atomic.Pointer[ScrubStatus] // without Damage; only run replaces it
@@ -66,7 +66,7 @@ type scrubber struct {
 	callers  atomic.Int32  // how many are waiting to send a request
 }
 
-func newScrubber(cfg *Config, rate *feed.Rate, compares *comparer, found chan<- struct{}) *scrubber {
+func newScrubber(cfg *Config, rate *transfer.Rate, compares *comparer, found chan<- struct{}) *scrubber {
 	s := &scrubber{cfg: cfg, rate: rate, compares: compares, found: found, called: make(chan struct{}, 1), requests: make(chan chan error)}
 	s.status.Store(&ScrubStatus{Passed: cfg.Dir.Scrubbed})
 	return s

@@ -1,4 +1,4 @@
-// Package campaign decides which member stands for election, and when. It does no I/O and reads no
+// Package election decides which member stands for election, and when. It does no I/O and reads no
 // clock: package consensus fills in a [Timing], whose methods each answer one question.
 //
 // An election begins in one of three ways:
@@ -12,7 +12,7 @@
 //
 // Invariant: an answer only moves the start of an election, or refuses a pre-vote. Neither can
 // affect raft's safety.
-package campaign
+package election
 
 import (
 	"time"

@@ -1,4 +1,4 @@
-package budget
+package sizing
 
 // Remote are the sizes for the large values of remote clients.
 type Remote struct {

@@ -1,6 +1,6 @@
 //go:build cgo
 
-package budget
+package sizing
 
 // engineQuarters is 0, because Pebble allocates its memtables and blocks with malloc.
 const engineQuarters = 0

@@ -1,4 +1,4 @@
-// Package budget derives the default sizes of a member's caches and queues from the memory that is
+// Package sizing derives the default sizes of a member's caches and queues from the memory that is
 // left for the store. A smaller size only costs time. But a watch that overflows its queue reads
 // the history, which must still exist.
 //
@@ -18,7 +18,7 @@
 // to a follower that receives the state takes up to 17 MiB, and that follower holds two states
 // while it installs one. A lease from Grant takes 40 bytes, 75 on the leader, and about 200 more
 // there if it is kept alive. Go's garbage doubles the heap, unless the heap has a limit.
-package budget
+package sizing
 
 import (
 	"cmp"

@@ -1,4 +1,4 @@
-package budget
+package sizing
 
 import (
 	"log/slog"

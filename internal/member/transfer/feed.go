@@ -1,6 +1,6 @@
-// Package feed reads the state for followers and backups at a limited rate, and receives it on a follower. It also retains the log
+// Package transfer reads the state for followers and backups at a limited rate, and receives it on a follower. It also retains the log
 // entries that a follower needs after a snapshot.
-package feed
+package transfer
 
 import (
 	"sync"
