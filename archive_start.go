@@ -11,7 +11,7 @@ import (
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/member/datadir"
-	"github.com/replkv/replkv/internal/upkeep/timeline"
+	"github.com/replkv/replkv/internal/upkeep/archiver"
 	"github.com/replkv/replkv/store"
 )
 
@@ -19,10 +19,10 @@ import (
 
 // archiveStart is what a single store has found in its archive before its directory is opened.
 type archiveStart struct {
-	lock    *timeline.Lock // nil without RestoreEmpty
+	lock    *archiver.Lock // nil without RestoreEmpty
 	locked  bool           // the directory was empty, so the store has acquired lock
 	first   bool           // no cluster has used the archive
-	records timeline.RecordCache
+	records archiver.RecordCache
 }
 
 // startFromArchive restores a single store whose directory is empty. Without RestoreEmpty, it checks
@@ -32,40 +32,40 @@ func (c *Config) startFromArchive(ctx context.Context) (start archiveStart, _ er
 		return start, nil
 	}
 	if c.Archive.RestoreEmpty {
-		start.lock = timeline.NewLock(c.Archive.Bucket, c.Logger)
+		start.lock = archiver.NewLock(c.Archive.Bucket, c.Logger)
 	}
 	// Open would begin an empty store in a directory without an owner, and in an abandoned one.
 	if owner, err := datadir.ReadOwner(c.edges().FS, c.Dir); !errors.Is(err, fs.ErrNotExist) && !owner.Abandoned {
 		return start, err
 	}
 	if !c.Archive.RestoreEmpty {
-		return start, checkUnusedArchive(ctx, timeline.NewDataCheck(c.Archive.Bucket))
+		return start, checkUnusedArchive(ctx, archiver.NewDataCheck(c.Archive.Bucket))
 	}
-	reached, records, err := timeline.AutoRestore(ctx, c.dataDir(), c.Archive, start.lock)
+	reached, records, err := archiver.AutoRestore(ctx, c.dataDir(), c.Archive, start.lock)
 	switch {
 	case err == nil:
 		c.Logger.Info("restored from the archive", "timeline", reached.Timeline, "revision", reached.Revision, "time", reached.Time)
-	case timeline.IsEmpty(err):
+	case archiver.IsEmpty(err):
 		c.Logger.Info("the archive has no data, so the store starts empty")
 	default:
 		for _, kept := range c.dataDir().ReplacedCopies() {
 			err = fmt.Errorf("%w; the directory %s still has the data of an earlier run", err, kept.Path)
 		}
-		return start, timeline.AutoRestoreError(err)
+		return start, archiver.AutoRestoreError(err)
 	}
 	start.locked = true
-	start.first = timeline.IsEmpty(err)
+	start.first = archiver.IsEmpty(err)
 	start.records = records
 	return start, nil
 }
 
 // checkUnusedArchive must succeed before an empty cluster is founded without RestoreEmpty.
-func checkUnusedArchive(ctx context.Context, data *timeline.DataCheck) error {
+func checkUnusedArchive(ctx context.Context, data *archiver.DataCheck) error {
 	switch used, err := data.HasData(ctx); {
 	case used:
 		return fmt.Errorf("%w: the directory is empty, but the archive has data. If a volume is missing, mount it. "+
 			`To get the data back, run "replkv restore" or call RestoreArchive. To begin anew, choose an empty archive`, ErrWrongCluster)
-	case errors.Is(err, timeline.ErrVanished):
+	case errors.Is(err, archiver.ErrVanished):
 		return err
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("the directory is empty, and the archive has not shown that this store is new: %w; if it is new, you can start it once without the archive", err)
@@ -102,7 +102,7 @@ func (c *Config) mayFound() func(context.Context) error {
 	if c.Archive.RestoreEmpty || (c.Archive.Bucket == nil && len(c.dataDir().ReplacedCopies()) == 0) {
 		return nil
 	}
-	data := timeline.NewDataCheck(c.Archive.Bucket)
+	data := archiver.NewDataCheck(c.Archive.Bucket)
 	return func(ctx context.Context) error {
 		if err := c.dataDir().CheckMayStartEmpty(); err != nil || c.Archive.Bucket == nil {
 			return err
@@ -138,7 +138,7 @@ func (db *DB) deleteReplaced(ctx context.Context, kept datadir.ReplacedCopy) {
 // errStartAgain means that a member has given up a directory whose writes its successor has.
 var errStartAgain = errors.New("it has all writes of this member, so start the member again, and it begins with an empty directory")
 
-// archiveMember implements timeline.Member.
+// archiveMember implements archiver.Member.
 type archiveMember struct{ db *DB }
 
 func (m archiveMember) Proven() { m.db.leases.Update() }
@@ -148,7 +148,7 @@ func (m archiveMember) Seal(ctx context.Context) {
 	m.db.node.Seal(ctx)
 }
 
-func (m archiveMember) Replaced(r timeline.Replacement) {
+func (m archiveMember) Replaced(r archiver.Replacement) {
 	db := m.db
 	switch {
 	case db.ctx.Err() != nil:

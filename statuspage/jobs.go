@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/replkv/replkv/internal/upkeep/inventory"
+	"github.com/replkv/replkv/internal/inventory"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/queue"
 )

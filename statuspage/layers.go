@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/replkv/replkv/internal/upkeep/inventory"
+	"github.com/replkv/replkv/internal/inventory"
 )
 
 // The search for queues and indexes begins with the top folders. In a large store, the page shows

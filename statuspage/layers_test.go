@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
-	"github.com/replkv/replkv/internal/upkeep/inventory"
+	"github.com/replkv/replkv/internal/inventory"
 	"github.com/replkv/replkv/queue"
 	"github.com/replkv/replkv/replkvtest"
 )

@@ -12,8 +12,8 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/base/input"
+	"github.com/replkv/replkv/internal/inventory"
 	"github.com/replkv/replkv/internal/serve/web"
-	"github.com/replkv/replkv/internal/upkeep/inventory"
 	"github.com/replkv/replkv/queue"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/archive"
-	"github.com/replkv/replkv/internal/upkeep/timeline"
+	"github.com/replkv/replkv/internal/upkeep/archiver"
 )
 
 // jsonRecords returns a source of orders of about 256 bytes, with random identifiers, times and
@@ -43,7 +43,7 @@ func storedShare(ctx context.Context, b archive.Bucket) (float64, error) {
 			return 0, err
 		}
 		var n int64
-		content, err := timeline.Decompress(r)
+		content, err := archiver.Decompress(r)
 		if err == nil {
 			n, err = io.Copy(io.Discard, content)
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/internal/cli"
-	"github.com/replkv/replkv/internal/upkeep/timeline"
+	"github.com/replkv/replkv/internal/upkeep/archiver"
 	"github.com/replkv/replkv/offsite"
 )
 
@@ -162,11 +162,11 @@ directory that is named after the timeline, and the timeline's files in the dire
 		if err != nil {
 			return err
 		}
-		change := timeline.Retire
+		change := archiver.Retire
 		done := "retired"
 		names := args[1:]
 		if *undo {
-			change, done = timeline.Reinstate, "reinstated"
+			change, done = archiver.Reinstate, "reinstated"
 		}
 		r, err := change(cmd.Context(), b, names)
 		if err != nil {

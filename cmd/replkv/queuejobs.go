@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/replkv/replkv/internal/upkeep/inventory"
+	"github.com/replkv/replkv/internal/inventory"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/queue"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/replkv/replkv/internal/upkeep/inventory"
+	"github.com/replkv/replkv/internal/inventory"
 )
 
 // search finds queues or indexes. That can take long, so a terminal shows the names found so far.

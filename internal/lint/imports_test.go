@@ -116,7 +116,7 @@ var importRules = []importRule{
 	},
 	{
 		why: "only the store itself, its log and its transport may use raft",
-		but: []string{".", "internal/member/consensus", "internal/member/datadir", "internal/member/membership", "internal/upkeep/catalog", "internal/upkeep/timeline", "store/raftlog", "store/boltlog", "transport"}, never: []string{raftModule},
+		but: []string{".", "internal/member/consensus", "internal/member/datadir", "internal/member/membership", "internal/upkeep/archiver/catalog", "internal/upkeep/archiver", "store/raftlog", "store/boltlog", "transport"}, never: []string{raftModule},
 	},
 	{
 		why:   "only boltlog may import raft-boltdb, because applications may have a version that does not build with our raft",

@@ -13,7 +13,7 @@ import (
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/testkit/membucket"
 	"github.com/replkv/replkv/internal/testkit/sweep"
-	"github.com/replkv/replkv/internal/upkeep/catalog"
+	"github.com/replkv/replkv/internal/upkeep/archiver/catalog"
 )
 
 // heldBases holds up the upload of a large base backup until release is closed.

@@ -15,7 +15,7 @@ import (
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/internal/testkit/membucket"
 	"github.com/replkv/replkv/internal/testkit/sweep"
-	"github.com/replkv/replkv/internal/upkeep/catalog"
+	"github.com/replkv/replkv/internal/upkeep/archiver/catalog"
 )
 
 // overlap is an archive in which a marker hides a branch. An old process has uploaded the key "late"

@@ -18,7 +18,7 @@ import (
 	"github.com/replkv/replkv/archive"
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/testkit/membucket"
-	"github.com/replkv/replkv/internal/upkeep/catalog"
+	"github.com/replkv/replkv/internal/upkeep/archiver/catalog"
 	"github.com/replkv/replkv/store/disk"
 )
 

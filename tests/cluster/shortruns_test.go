@@ -14,7 +14,7 @@ import (
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/internal/testkit/membucket"
 	"github.com/replkv/replkv/internal/testkit/sweep"
-	"github.com/replkv/replkv/internal/upkeep/catalog"
+	"github.com/replkv/replkv/internal/upkeep/archiver/catalog"
 	"github.com/replkv/replkv/store/disk"
 )
 

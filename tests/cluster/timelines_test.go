@@ -19,7 +19,7 @@ import (
 	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/internal/testkit/membucket"
 	"github.com/replkv/replkv/internal/testkit/sweep"
-	"github.com/replkv/replkv/internal/upkeep/timeline"
+	"github.com/replkv/replkv/internal/upkeep/archiver"
 )
 
 // archivedLater founds a single member without an archive, and then restarts it with one. So the
@@ -341,7 +341,7 @@ func TestRestoreChecksWholeChunk(t *testing.T) {
 		fields := strings.Split(name, "_")
 		fields[8] = strings.Repeat("1", 16)
 		forged := strings.Join(fields, "_")
-		r, err := timeline.Decompress(bytes.NewReader(b.Read(name)))
+		r, err := archiver.Decompress(bytes.NewReader(b.Read(name)))
 		content, readErr := io.ReadAll(r)
 		if err != nil || readErr != nil {
 			t.Fatalf("Decompress of the chunk returned %v and reading it returned %v, want no errors", err, readErr)

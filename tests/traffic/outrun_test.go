@@ -7,7 +7,7 @@ import (
 	"iter"
 	"testing"
 
-	"github.com/replkv/replkv/internal/upkeep/inventory"
+	"github.com/replkv/replkv/internal/inventory"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/queue"
 	"github.com/replkv/replkv/replkvtest"

@@ -8,7 +8,7 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/concurrency"
-	"github.com/replkv/replkv/internal/upkeep/inventory"
+	"github.com/replkv/replkv/internal/inventory"
 	"github.com/replkv/replkv/kv"
 )
 

@@ -40,7 +40,7 @@ var ofLifecycles = []mutant{
 	},
 	{
 		name: "a restore omits the late uploads of a historical timeline",
-		file: "internal/upkeep/timeline/growth.go",
+		file: "internal/upkeep/archiver/growth.go",
 		old:  "return !l.Extent.Partial && l.Unchanged()",
 		new:  "return true",
 		by:   trial{profile: "lifecycle", seed: 56, why: `a write is lost although`},

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/replkv/replkv/internal/base/quote"
-	"github.com/replkv/replkv/internal/upkeep/inventory"
+	"github.com/replkv/replkv/internal/inventory"
 	"github.com/replkv/replkv/kv"
 )
 

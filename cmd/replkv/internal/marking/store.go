@@ -18,8 +18,8 @@ import (
 	"sync"
 
 	"github.com/replkv/replkv/internal/base/quote"
+	"github.com/replkv/replkv/internal/inventory"
 	"github.com/replkv/replkv/internal/rpc/secret"
-	"github.com/replkv/replkv/internal/upkeep/inventory"
 	"github.com/replkv/replkv/kv"
 )
 

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/replkv/replkv/internal/upkeep/inventory"
+	"github.com/replkv/replkv/internal/inventory"
 	"github.com/replkv/replkv/kv"
 )
 

@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"github.com/replkv/replkv/internal/cli"
+	"github.com/replkv/replkv/internal/inventory"
 	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/internal/rpc/audit"
-	"github.com/replkv/replkv/internal/upkeep/inventory"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
 )

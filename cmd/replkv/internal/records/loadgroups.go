@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"iter"
 
-	"github.com/replkv/replkv/internal/upkeep/inventory"
+	"github.com/replkv/replkv/internal/inventory"
 )
 
 // newInLine is how the value of a job begins that has joined the line of its group, and has not been
