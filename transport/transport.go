@@ -32,7 +32,8 @@ type Transport struct {
 	// submitting is held for reading while a request waits for raft. No writer ever waits for it.
 	submitting sync.RWMutex
 
-	vacancy vacancyPeers
+	failover Failover
+	newestStream
 
 	registered atomic.Bool                  // Register has succeeded
 	installing atomic.Pointer[installation] // the latest snapshot that raft has started to read
@@ -71,7 +72,7 @@ func New(cfg Config) (*Transport, error) {
 		rpcs:   make(chan raft.RPC),
 	}
 	t.ctx, t.stop = context.WithCancelCause(context.Background())
-	t.vacancy = vacancyPeers{t: t, lost: make(chan struct{}, 1)}
+	t.failover = Failover{t: t, lost: make(chan struct{}, 1)}
 	t.senders = wait.NewPool(t.ctx)
 	if cfg.Dial == nil {
 		t.cfg.Dial = dial.New(t.ctx).Dial

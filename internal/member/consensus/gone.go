@@ -31,7 +31,7 @@ import (
 // make a crash look like lost data.
 type goneWatch struct {
 	node  *Node
-	peers transport.Failover
+	peers *transport.Failover
 	// found is this member's report while it finds its leader gone. It does not follow the log, so
 	// that all members rank the same reports.
 	found   atomic.Pointer[transport.FailoverReport]

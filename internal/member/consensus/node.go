@@ -47,7 +47,7 @@ type Config struct {
 	Revived func(founded store.State) bool
 
 	// Vacancy lets the node replace a leader at once when its process has ended. It may be nil.
-	Vacancy transport.Failover
+	Vacancy *transport.Failover
 
 	// Ctx is canceled when the member stops. Calls made after that return its cause.
 	Ctx context.Context
