@@ -14,7 +14,7 @@ import (
 
 	"github.com/replkv/replkv/internal/bridge/hook"
 	"github.com/replkv/replkv/internal/command"
-	"github.com/replkv/replkv/internal/member/membership"
+	"github.com/replkv/replkv/internal/member/peer"
 	"github.com/replkv/replkv/internal/member/write"
 	"github.com/replkv/replkv/internal/rpc/wire"
 	"github.com/replkv/replkv/kv"
@@ -207,7 +207,7 @@ func answered(m proto.Message, err error) error {
 
 // fuzzForwarded forwards a batch and checks that an accepted batch has a result for each
 // operation.
-func fuzzForwarded(ctx context.Context, t *testing.T, h *membership.Handler, raw []byte) error {
+func fuzzForwarded(ctx context.Context, t *testing.T, h *peer.Handler, raw []byte) error {
 	out, index, err := h.Forward(ctx, fuzzFrom, bytes.Clone(raw))
 	if err != nil {
 		return err

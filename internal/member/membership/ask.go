@@ -17,7 +17,7 @@ import (
 // had an effect.
 func (g *Group) Ask(ctx context.Context, req *peerpb.ChangeRequest) (table kv.Membership, err error) {
 	if err := g.check(req); err != nil {
-		return table, wrap(kv.OutcomeNotDone, err)
+		return table, WithOutcome(kv.OutcomeNotDone, err)
 	}
 	toAny := req.GetKind() == peerpb.ChangeKind_CHANGE_TRANSFER && req.GetId() == ""
 	asked := "" // the last leader that may have made the change
@@ -49,9 +49,9 @@ func (g *Group) Ask(ctx context.Context, req *peerpb.ChangeRequest) (table kv.Me
 	case err == nil:
 		return table, nil
 	case maybe:
-		return table, wrap(kv.OutcomeUnknown, err)
+		return table, WithOutcome(kv.OutcomeUnknown, err)
 	}
-	return table, wrap(kv.OutcomeNotDone, err)
+	return table, WithOutcome(kv.OutcomeNotDone, err)
 }
 
 // retriable reports whether a retry may succeed, perhaps with another leader.

@@ -66,8 +66,8 @@ func (g *Group) welcome(id string) error {
 	return nil
 }
 
-// welcomeAll calls welcome for each member that the leader's entries add.
-func (g *Group) welcomeAll(entries []*raft.Log) error {
+// WelcomeAll calls welcome for each member that the leader's entries add.
+func (g *Group) WelcomeAll(entries []*raft.Log) error {
 	if !g.mindsNewcomers() {
 		return nil
 	}

@@ -45,12 +45,12 @@ func (m *members) transfer(ctx context.Context, table kv.Membership, to string) 
 		case errors.Is(err, kv.ErrNoLeader):
 			return m.not(err) // there may soon be a new leader
 		case err != nil:
-			return wrap(kv.OutcomeUnknown, fmt.Errorf("%w: leadership transfer failed: %v", kv.ErrUnsafeChange, err))
+			return WithOutcome(kv.OutcomeUnknown, fmt.Errorf("%w: leadership transfer failed: %v", kv.ErrUnsafeChange, err))
 		}
 	case <-ctx.Done():
-		return wrap(kv.OutcomeUnknown, kv.Ended(ctx))
+		return WithOutcome(kv.OutcomeUnknown, kv.Ended(ctx))
 	case <-m.g.cfg.Ctx.Done():
-		return wrap(kv.OutcomeUnknown, kv.ErrClosed)
+		return WithOutcome(kv.OutcomeUnknown, kv.ErrClosed)
 	}
 	return m.succeeded(ctx)
 }
@@ -65,9 +65,9 @@ func (m *members) succeeded(ctx context.Context) error {
 		select {
 		case <-leadership.Done():
 		case <-ctx.Done():
-			return wrap(kv.OutcomeUnknown, kv.Ended(ctx))
+			return WithOutcome(kv.OutcomeUnknown, kv.Ended(ctx))
 		case <-m.g.cfg.Ctx.Done():
-			return wrap(kv.OutcomeUnknown, kv.ErrClosed)
+			return WithOutcome(kv.OutcomeUnknown, kv.ErrClosed)
 		}
 	}
 }

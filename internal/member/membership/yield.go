@@ -77,7 +77,7 @@ func (g *Group) announceYield(ctx context.Context, table kv.Membership) (unmarke
 		}
 	}
 	if len(unmarked) > 1 && table.Voters()-len(unmarked)+1 < autopilot.EnoughVoters(g.cfg.Voters) {
-		return nil, wrap(kv.OutcomeNotDone, fmt.Errorf("%w: the voters %v do not answer", kv.ErrUnsafeChange, unmarked))
+		return nil, WithOutcome(kv.OutcomeNotDone, fmt.Errorf("%w: the voters %v do not answer", kv.ErrUnsafeChange, unmarked))
 	}
 	return unmarked, context.Cause(g.cfg.Ctx) // the member stops if it cannot write the mark
 }

@@ -1,4 +1,10 @@
-package membership
+// Package peer answers the requests that other members send to this one, apart from raft's own. A
+// follower's writes, its requests for a read index and its keep-alives arrive here on the leader.
+// Package transport calls the Handler, after it has checked the sender's identity.
+//
+// Invariant: a forwarded batch is decoded and checked before it is proposed, because an invalid entry
+// in the log would stop every member.
+package peer
 
 import (
 	"context"
@@ -8,6 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/command"
+	"github.com/replkv/replkv/internal/member/consensus"
+	"github.com/replkv/replkv/internal/member/membership"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 	"github.com/replkv/replkv/transport/peerpb"
@@ -16,9 +24,10 @@ import (
 // Handler serves requests from other members. It forwards only Join to the leader: on a
 // follower, all other requests that need the leader return an error.
 type Handler struct {
-	*Group        // serves Hello, Join and Change
-	leases        Lessor
-	maxBatchBytes int
+	*membership.Group // serves Hello, Join and Change
+	node              *consensus.Node
+	leases            Lessor
+	maxBatchBytes     int
 }
 
 // Lessor serves requests about leases on the leader. *lease.Leases implements it.
@@ -27,13 +36,13 @@ type Lessor interface {
 }
 
 // NewHandler returns a Handler that refuses forwarded batches above maxBatchBytes.
-func NewHandler(g *Group, leases Lessor, maxBatchBytes int) Handler {
-	return Handler{g, leases, maxBatchBytes}
+func NewHandler(g *membership.Group, node *consensus.Node, leases Lessor, maxBatchBytes int) *Handler {
+	return &Handler{g, node, leases, maxBatchBytes}
 }
 
 // Confirm returns this member's term, and whether it counts as a voter.
 func (h *Handler) Confirm(context.Context, uint64) (term uint64, voter bool, err error) {
-	term, voter = h.cfg.Node.Confirm()
+	term, voter = h.node.Confirm()
 	return term, voter, nil
 }
 
@@ -43,22 +52,22 @@ func (h *Handler) ReadIndex(ctx context.Context, from transport.Identity, confir
 		return 0, 0, err
 	}
 	if err := h.CheckMajority(); err != nil {
-		return 0, 0, wrap(kv.OutcomeNotDone, err)
+		return 0, 0, membership.WithOutcome(kv.OutcomeNotDone, err)
 	}
-	return h.cfg.Node.ReadIndexFor(ctx, from.From, confirmed)
+	return h.node.ReadIndexFor(ctx, from.From, confirmed)
 }
 
 // CheckAppend sees a leader's append before raft does.
 func (h *Handler) CheckAppend(ctx context.Context, req *raft.AppendEntriesRequest) error {
-	if err := h.cfg.Node.CheckAppend(ctx, req); err != nil {
+	if err := h.node.CheckAppend(ctx, req); err != nil {
 		return err
 	}
-	return h.welcomeAll(req.Entries)
+	return h.WelcomeAll(req.Entries)
 }
 
 // CheckSnapshot sees a leader's snapshot before raft does.
 func (h *Handler) CheckSnapshot(ctx context.Context, req *raft.InstallSnapshotRequest) error {
-	return h.cfg.Node.CheckSnapshot(ctx, req)
+	return h.node.CheckSnapshot(ctx, req)
 }
 
 // Forward proposes a batch on behalf of another member. Because the batch comes from the network,
@@ -71,14 +80,14 @@ func (h *Handler) Forward(ctx context.Context, from transport.Identity, raw []by
 	if err := h.leads(); err != nil {
 		return nil, 0, err
 	}
-	if h.standing.get().Restored { // the sender may not know that yet
-		if b, _ := command.DecodeBatch(raw); b.Session != command.NoSession && h.lacksVoters() != nil {
-			return nil, 0, wrap(kv.OutcomeNotDone, fmt.Errorf("%w: the restored cluster has too few voters", kv.ErrNoLeader))
+	if h.Restored() { // the sender may not know that yet
+		if b, _ := command.DecodeBatch(raw); b.Session != command.NoSession && h.LacksVoters() {
+			return nil, 0, membership.WithOutcome(kv.OutcomeNotDone, fmt.Errorf("%w: the restored cluster has too few voters", kv.ErrNoLeader))
 		}
 	}
-	a := h.cfg.Node.Submit(ctx, raw)
-	if errors.Is(a.Err, kv.ErrClosed) && h.cfg.Node.Sealed() { // the sender would take this member for unreachable
-		return nil, 0, wrap(kv.OutcomeOf(a.Err), fmt.Errorf("%w: the last leader is stopping", kv.ErrNoLeader))
+	a := h.node.Submit(ctx, raw)
+	if errors.Is(a.Err, kv.ErrClosed) && h.node.Sealed() { // the sender would take this member for unreachable
+		return nil, 0, membership.WithOutcome(kv.OutcomeOf(a.Err), fmt.Errorf("%w: the last leader is stopping", kv.ErrNoLeader))
 	}
 	if a.Err != nil {
 		return nil, 0, a.Err
@@ -91,18 +100,18 @@ func (h *Handler) Leases(ctx context.Context, req *peerpb.LeasesRequest) (*peerp
 	if err := h.leads(); err != nil {
 		return nil, err
 	}
-	if h.cfg.Node.Sealed() { // the archive would lack a keep-alive
+	if h.node.Sealed() { // the archive would lack a keep-alive
 		return nil, &kv.Error{Outcome: kv.OutcomeNotDone, Err: kv.ErrNoLeader}
 	}
 	if err := h.CheckMajority(); err != nil {
-		return nil, wrap(kv.OutcomeNotDone, err)
+		return nil, membership.WithOutcome(kv.OutcomeNotDone, err)
 	}
 	return h.leases.Serve(ctx, req)
 }
 
 // leads returns an error unless this member is the leader.
 func (h *Handler) leads() error {
-	if h.cfg.Node.Raft().State() != raft.Leader {
+	if h.node.Raft().State() != raft.Leader {
 		return &kv.Error{Outcome: kv.OutcomeNotDone, Err: kv.ErrNoLeader}
 	}
 	return nil
