@@ -12,7 +12,7 @@ var ofLifecycles = []mutant{
 	},
 	{
 		name: "a single store begins empty after one read error",
-		file: "archive_start.go",
+		file: "archive.go",
 		old:  "&& !owner.Abandoned {\n\t\treturn start, err",
 		new:  "&& !owner.Abandoned {\n\t\treturn start, nil",
 		by:   trial{profile: "lifecycle", seed: 34, why: `a write is lost|revisions have fallen`},
