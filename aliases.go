@@ -35,6 +35,9 @@ type (
 	// LeaseInfo describes a lease.
 	// See [kv.LeaseInfo].
 	LeaseInfo = kv.LeaseInfo
+	// LeaseKind says what has created a lease.
+	// See [kv.LeaseKind].
+	LeaseKind = kv.LeaseKind
 	// Range is a range of keys. See Key, Prefix, Between, From and All.
 	// See [kv.Range], and its methods [kv.Range.After], [kv.Range.Before], [kv.Range.Bounds], [kv.Range.Contains],
 	// [kv.Range.Covers], [kv.Range.IsZero], [kv.Range.Single] and [kv.Range.Validate].
@@ -440,6 +443,13 @@ func DeleteOp(r Range) Op { return kv.DeleteOp(r) }
 
 // TxnOp runs another transaction inside a transaction.
 func TxnOp(t Txn) Op { return kv.TxnOp(t) }
+
+// These are the values of LeaseKind.
+const (
+	LeaseKindUnknown = kv.LeaseKindUnknown
+	LeaseKindGrant   = kv.LeaseKindGrant
+	LeaseKindTTL     = kv.LeaseKindTTL
+)
 
 // Limits for the TTL of a lease.
 const (

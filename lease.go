@@ -27,20 +27,18 @@ var _ kv.Lessor = (*DB)(nil)
 
 // Grant creates a lease that expires after ttl unless it is kept alive. See kv.Lessor.
 func (db *DB) Grant(ctx context.Context, ttl time.Duration, opts ...GrantOption) (LeaseID, error) {
-	recreate, recreates := kvimpl.RecreateIn(opts)
-	id, err := kvimpl.GrantID(ttl, opts)
-	err = cmp.Or(err, recreate.Validate(ttl))
+	o, err := kvimpl.GrantOptions(ttl, opts)
 	if err != nil {
 		return 0, db.calls.Wrap("Grant", OutcomeNotDone, err)
 	}
-	op := write.Grant(id, ttl)
-	if recreates {
-		op = write.Recreate(id, ttl, recreate.Remaining)
+	op := write.Grant(o.ID, ttl)
+	if o.Recreate {
+		op = write.Recreate(o.ID, ttl, o.Remaining)
 	}
 	if _, err := db.writer.Do(ctx, "Grant", &op); err != nil {
 		return 0, err
 	}
-	return id, nil
+	return o.ID, nil
 }
 
 // Revoke ends a lease and deletes its keys at a single revision. See kv.Lessor.
@@ -77,8 +75,12 @@ func (db *DB) TimeToLive(ctx context.Context, id LeaseID, opts ...LeaseOption) (
 	if err != nil {
 		return LeaseInfo{}, err
 	}
-	kvimpl.ReportKind(opts, kvimpl.LeaseKindOf(s.Own))
-	info := LeaseInfo{ID: id, TTL: s.TTL, Remaining: s.Remaining}
+	info := LeaseInfo{
+		ID:        id,
+		TTL:       s.TTL,
+		Remaining: s.Remaining,
+		Kind:      leasetable.KindOf(s.Own),
+	}
 	if !o.Keys {
 		return info, nil
 	}
@@ -132,23 +134,21 @@ func (db *DB) Leases(ctx context.Context) ([]LeaseInfo, error) {
 	return joinLeasePages(serviceBackend{db}.LeasePages(ctx))
 }
 
-func joinLeasePages(pages iter.Seq2[[]kvimpl.LeaseInfo, error]) ([]LeaseInfo, error) {
+func joinLeasePages(pages iter.Seq2[[]LeaseInfo, error]) ([]LeaseInfo, error) {
 	var all []LeaseInfo
 	for page, err := range pages {
 		if err != nil {
 			return nil, err
 		}
-		for _, l := range page {
-			all = append(all, l.LeaseInfo)
-		}
+		all = append(all, page...)
 	}
 	return all, nil
 }
 
 // LeasePages implements service.Backend. RequestTimeout applies to each page.
-func (b serviceBackend) LeasePages(ctx context.Context) iter.Seq2[[]kvimpl.LeaseInfo, error] {
+func (b serviceBackend) LeasePages(ctx context.Context) iter.Seq2[[]LeaseInfo, error] {
 	const name = "Leases"
-	return func(yield func([]kvimpl.LeaseInfo, error) bool) {
+	return func(yield func([]LeaseInfo, error) bool) {
 		if err := b.reads.Await(ctx, name, &kv.ReadOptions{}); err != nil {
 			yield(nil, err)
 			return
@@ -209,7 +209,7 @@ func (db *DB) leaseRows(ctx context.Context, name string, leases leasetable.Froz
 }
 
 // liveLeases asks the leader for the times of leases, and leaves out those that have ended.
-func (db *DB) liveLeases(ctx context.Context, name string, rows []leasetable.Lease) ([]kvimpl.LeaseInfo, error) {
+func (db *DB) liveLeases(ctx context.Context, name string, rows []leasetable.Lease) ([]LeaseInfo, error) {
 	ids := make([]LeaseID, len(rows))
 	for i := range rows {
 		ids[i] = rows[i].ID
@@ -220,11 +220,15 @@ func (db *DB) liveLeases(ctx context.Context, name string, rows []leasetable.Lea
 	if err != nil {
 		return nil, db.calls.Failed(ctx, name, OutcomeNotDone, err)
 	}
-	live := make([]kvimpl.LeaseInfo, 0, len(rows))
+	live := make([]LeaseInfo, 0, len(rows))
 	for i, s := range states {
 		if s.TTL > 0 {
-			info := LeaseInfo{ID: ids[i], TTL: s.TTL, Remaining: s.Remaining}
-			live = append(live, kvimpl.LeaseInfo{LeaseInfo: info, Kind: kvimpl.LeaseKindOf(rows[i].Own)})
+			live = append(live, LeaseInfo{
+				ID:        ids[i],
+				TTL:       s.TTL,
+				Remaining: s.Remaining,
+				Kind:      leasetable.KindOf(rows[i].Own),
+			})
 		}
 	}
 	return live, nil

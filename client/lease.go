@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -19,22 +18,20 @@ import (
 // Grant creates a lease that expires after ttl unless it is kept alive. Like Set, it takes effect
 // at most once. See kv.Lessor.
 func (c *Client) Grant(ctx context.Context, ttl time.Duration, opts ...kv.GrantOption) (kv.LeaseID, error) {
-	recreate, recreates := kvimpl.RecreateIn(opts)
-	id, err := kvimpl.GrantID(ttl, opts)
-	err = cmp.Or(err, recreate.Validate(ttl))
+	o, err := kvimpl.GrantOptions(ttl, opts)
 	if err != nil {
 		return 0, refused("Grant", err)
 	}
 	op := &replkvv1.WriteOperation{Operation: &replkvv1.WriteOperation_Grant{
-		Grant: &replkvv1.GrantRequest{Id: int64(id), TtlMs: ttlToProto(ttl)}}}
-	if recreates {
+		Grant: &replkvv1.GrantRequest{Id: int64(o.ID), TtlMs: ttlToProto(ttl)}}}
+	if o.Recreate {
 		op.Operation = &replkvv1.WriteOperation_Recreate{
-			Recreate: &replkvv1.RecreateRequest{Id: int64(id), TtlMs: ttlToProto(ttl), RemainingMs: ttlToProto(recreate.Remaining)}}
+			Recreate: &replkvv1.RecreateRequest{Id: int64(o.ID), TtlMs: ttlToProto(ttl), RemainingMs: ttlToProto(o.Remaining)}}
 	}
 	if _, err := c.write(ctx, "Grant", op); err != nil {
 		return 0, err
 	}
-	return id, nil
+	return o.ID, nil
 }
 
 // Revoke ends a lease and deletes its keys at a single revision. See kv.Lessor.
@@ -101,7 +98,6 @@ func (c *Client) TimeToLive(ctx context.Context, id kv.LeaseID, opts ...kv.Lease
 	if err != nil {
 		return kv.LeaseInfo{}, err
 	}
-	kvimpl.ReportKind(opts, kindFromProto(res))
 	return leaseFromProto(res), nil
 }
 
@@ -128,19 +124,24 @@ func (c *Client) Leases(ctx context.Context) (out []kv.LeaseInfo, err error) {
 }
 
 func leaseFromProto(l *replkvv1.LeaseInfo) kv.LeaseInfo {
-	out := kv.LeaseInfo{ID: kv.LeaseID(l.GetId()), TTL: millis(l.GetTtlMs()), Remaining: millis(l.GetRemainingMs())}
+	out := kv.LeaseInfo{
+		ID:        kv.LeaseID(l.GetId()),
+		TTL:       millis(l.GetTtlMs()),
+		Remaining: millis(l.GetRemainingMs()),
+		Kind:      kindFromProto(l),
+	}
 	for _, k := range l.GetKeys() {
 		out.Keys = append(out.Keys, string(k))
 	}
 	return out
 }
 
-func kindFromProto(l *replkvv1.LeaseInfo) kvimpl.LeaseKind {
+func kindFromProto(l *replkvv1.LeaseInfo) kv.LeaseKind {
 	switch l.GetKind() {
 	case replkvv1.LeaseKind_LEASE_KIND_GRANT:
-		return kvimpl.LeaseGranted
+		return kv.LeaseKindGrant
 	case replkvv1.LeaseKind_LEASE_KIND_TTL:
-		return kvimpl.LeaseOwn
+		return kv.LeaseKindTTL
 	}
-	return kvimpl.LeaseUnknown
+	return kv.LeaseKindUnknown
 }

@@ -9,7 +9,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/internal/testkit/kvtest"
 	"github.com/replkv/replkv/kv"
 )
@@ -21,14 +20,14 @@ type breakingList struct {
 	broken atomic.Bool
 }
 
-func (b *breakingList) LeasePages(context.Context) iter.Seq2[[]kvimpl.LeaseInfo, error] {
-	return func(yield func([]kvimpl.LeaseInfo, error) bool) {
+func (b *breakingList) LeasePages(context.Context) iter.Seq2[[]kv.LeaseInfo, error] {
+	return func(yield func([]kv.LeaseInfo, error) bool) {
 		for id := kv.LeaseID(1); id <= 3; id++ {
 			if id == 3 && !b.broken.Swap(true) {
 				yield(nil, b.err)
 				return
 			}
-			if !yield([]kvimpl.LeaseInfo{{LeaseInfo: kv.LeaseInfo{ID: id}}}, nil) {
+			if !yield([]kv.LeaseInfo{{ID: id}}, nil) {
 				return
 			}
 		}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/cmd/replkv/internal/records"
-	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/internal/rpc/secret"
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
@@ -26,11 +25,11 @@ func succeeds(t *testing.T, err error) {
 	}
 }
 
-func leaseOfKey(t *testing.T, db kv.Store, key string) (info kvimpl.LeaseInfo) {
+func leaseOfKey(t *testing.T, db kv.Store, key string) (info kv.LeaseInfo) {
 	t.Helper()
 	item, err := db.Get(t.Context(), key)
 	succeeds(t, err)
-	info.LeaseInfo, err = db.TimeToLive(t.Context(), item.Lease, kv.WithKeys(), kvimpl.KindTo(&info.Kind))
+	info, err = db.TimeToLive(t.Context(), item.Lease, kv.WithKeys())
 	succeeds(t, err)
 	return info
 }
@@ -77,10 +76,10 @@ func TestEverySourceKeepsLeases(t *testing.T) {
 		db := openStore(t, replkv.Config{Peers: "a=" + addr, Secret: text, Listener: l})
 		out := call(t, 0, "keys written", append(args, "-e", addr, "--secret-file", file(caller))...)
 		got := leaseOfKey(t, db, "app/users/ann")
-		if got.ID != want.ID || got.TTL != want.TTL || got.Kind != kvimpl.LeaseOwn || !slices.Equal(got.Keys, want.Keys) || strings.Contains(out, "Grant") {
+		if got.ID != want.ID || got.TTL != want.TTL || got.Kind != kv.LeaseKindTTL || !slices.Equal(got.Keys, want.Keys) || strings.Contains(out, "Grant") {
 			t.Errorf("got %+v, want %+v: %s", got, want, out)
 		}
-		if got := leaseOfKey(t, db, "app/lock"); got.ID != granted || got.Kind != kvimpl.LeaseGranted {
+		if got := leaseOfKey(t, db, "app/lock"); got.ID != granted || got.Kind != kv.LeaseKindGrant {
 			t.Errorf("the granted lease is %+v", got)
 		}
 		return addr

@@ -195,3 +195,11 @@ func (t *Table) Walk(c *Cursor, n int) iter.Seq[Lease] {
 
 // All visits every lease once, in no particular order.
 func (t *Table) All() iter.Seq[Lease] { return t.Walk(new(t.Start()), t.Len()) }
+
+// KindOf returns the kind of a lease whose field Own has this value.
+func KindOf(own bool) kv.LeaseKind {
+	if own {
+		return kv.LeaseKindTTL
+	}
+	return kv.LeaseKindGrant
+}

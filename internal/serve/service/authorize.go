@@ -265,9 +265,9 @@ func (a *authorized) mayKnowLease(ctx context.Context, id kv.LeaseID) error {
 	return a.may(ctx, access.Kind, access.Op, access.Ranges...)
 }
 
-func (a *authorized) LeasePages(ctx context.Context) iter.Seq2[[]kvimpl.LeaseInfo, error] {
+func (a *authorized) LeasePages(ctx context.Context) iter.Seq2[[]kv.LeaseInfo, error] {
 	if err := a.may(ctx, kv.AccessAdmin, "Leases"); err != nil {
-		return func(yield func([]kvimpl.LeaseInfo, error) bool) { yield(nil, err) }
+		return func(yield func([]kv.LeaseInfo, error) bool) { yield(nil, err) }
 	}
 	return a.b.LeasePages(ctx)
 }

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
-	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -65,8 +64,7 @@ func (s *leaseServer) TimeToLive(ctx context.Context, req *replkvv1.TimeToLiveRe
 	if err := id.Validate(); err != nil {
 		return nil, notDone("TimeToLive", err)
 	}
-	var kind kvimpl.LeaseKind
-	opts := []kv.LeaseOption{kvimpl.KindTo(&kind)}
+	var opts []kv.LeaseOption
 	if req.GetKeys() {
 		opts = append(opts, kv.WithKeys())
 	}
@@ -74,7 +72,7 @@ func (s *leaseServer) TimeToLive(ctx context.Context, req *replkvv1.TimeToLiveRe
 	if err != nil {
 		return nil, notDone("TimeToLive", err)
 	}
-	out := leaseToProto(&info, kind)
+	out := leaseToProto(&info)
 	if n := proto.Size(out); n > maxMessageBytes {
 		return nil, notDone("TimeToLive", fmt.Errorf("%w: the lease has %d keys, so the response of %d bytes exceeds the message limit of %d bytes", kv.ErrTooLarge, len(info.Keys), n, maxMessageBytes))
 	}
@@ -95,7 +93,7 @@ func (s *leaseServer) Leases(_ *replkvv1.LeasesRequest, stream grpc.ServerStream
 			}
 			out := &replkvv1.LeasesResponse{Leases: make([]*replkvv1.LeaseInfo, len(page))}
 			for i := range page {
-				out.Leases[i] = leaseToProto(&page[i].LeaseInfo, page[i].Kind)
+				out.Leases[i] = leaseToProto(&page[i])
 			}
 			if err := stream.Send(out); err != nil {
 				return err
@@ -110,8 +108,8 @@ func (s *leaseServer) Leases(_ *replkvv1.LeasesRequest, stream grpc.ServerStream
 	return nil
 }
 
-func leaseToProto(l *kv.LeaseInfo, kind kvimpl.LeaseKind) *replkvv1.LeaseInfo {
-	out := &replkvv1.LeaseInfo{Id: int64(l.ID), TtlMs: l.TTL.Milliseconds(), RemainingMs: l.Remaining.Milliseconds(), Kind: replkvv1.LeaseKind(kind)}
+func leaseToProto(l *kv.LeaseInfo) *replkvv1.LeaseInfo {
+	out := &replkvv1.LeaseInfo{Id: int64(l.ID), TtlMs: l.TTL.Milliseconds(), RemainingMs: l.Remaining.Milliseconds(), Kind: replkvv1.LeaseKind(l.Kind)}
 	for _, k := range l.Keys {
 		out.Keys = append(out.Keys, []byte(k))
 	}

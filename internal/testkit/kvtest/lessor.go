@@ -182,14 +182,14 @@ func (l *fakeLease) info(id kv.LeaseID) kv.LeaseInfo {
 }
 
 // LeasePages implements service.Backend. Each lease is a page, and has no kind.
-func (f *Fake) LeasePages(ctx context.Context) iter.Seq2[[]kvimpl.LeaseInfo, error] {
-	return func(yield func([]kvimpl.LeaseInfo, error) bool) {
+func (f *Fake) LeasePages(ctx context.Context) iter.Seq2[[]kv.LeaseInfo, error] {
+	return func(yield func([]kv.LeaseInfo, error) bool) {
 		all, err := f.Leases(ctx)
 		if err != nil {
 			yield(nil, err)
 		}
 		for _, l := range all {
-			if !yield([]kvimpl.LeaseInfo{{LeaseInfo: l}}, nil) {
+			if !yield([]kv.LeaseInfo{l}, nil) {
 				return
 			}
 		}

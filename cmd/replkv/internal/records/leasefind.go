@@ -13,15 +13,15 @@ import (
 
 	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/internal/base/quote"
-	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/store"
+	"github.com/replkv/replkv/store/leasetable"
 )
 
 // A LeaseFinder looks up the leases of the keys that export and copy read.
 type LeaseFinder interface {
 	// Find returns a result for each ID. Its TTL is 0 if the lease has ended.
-	Find(ctx context.Context, ids []kv.LeaseID) ([]kvimpl.LeaseInfo, error)
+	Find(ctx context.Context, ids []kv.LeaseID) ([]kv.LeaseInfo, error)
 	// Follow takes items whose lease has ended. If a later write has moved the key to another lease
 	// or to none, the item gets that one.
 	Follow(ctx context.Context, items []*LeasedItem) error
@@ -32,7 +32,7 @@ type LeaseFinder interface {
 // LeasedItem is an item with its lease.
 type LeasedItem struct {
 	kv.Item
-	Info kvimpl.LeaseInfo // its TTL is 0 if the item has no lease, or if the lease has ended
+	Info kv.LeaseInfo // its TTL is 0 if the item has no lease, or if the lease has ended
 }
 
 // WithLeases looks up the leases of several items together, up to these limits.
@@ -128,19 +128,23 @@ func (storedLeases) Close() {}
 
 func (storedLeases) Follow(context.Context, []*LeasedItem) error { return nil }
 
-func (s storedLeases) Find(_ context.Context, ids []kv.LeaseID) ([]kvimpl.LeaseInfo, error) {
+func (s storedLeases) Find(_ context.Context, ids []kv.LeaseID) ([]kv.LeaseInfo, error) {
 	if s.state == nil {
-		return make([]kvimpl.LeaseInfo, len(ids)), nil
+		return make([]kv.LeaseInfo, len(ids)), nil
 	}
 	rows, err := s.state.LeaseRows().Find(ids)
 	if err != nil {
 		return nil, err
 	}
 	st := s.state.State()
-	infos := make([]kvimpl.LeaseInfo, len(rows))
+	infos := make([]kv.LeaseInfo, len(rows))
 	for i, l := range rows {
-		infos[i].LeaseInfo = kv.LeaseInfo{ID: l.ID, TTL: l.TTL, Remaining: st.Clock.Left(l.Remaining, l.Since)}
-		infos[i].Kind = kvimpl.LeaseKindOf(l.Own)
+		infos[i] = kv.LeaseInfo{
+			ID:        l.ID,
+			TTL:       l.TTL,
+			Remaining: st.Clock.Left(l.Remaining, l.Since),
+			Kind:      leasetable.KindOf(l.Own),
+		}
 	}
 	return infos, nil
 }
@@ -196,21 +200,25 @@ func (r *remoteLeases) lookAhead(ctx context.Context) error {
 	return nil
 }
 
-func (r *remoteLeases) Find(ctx context.Context, ids []kv.LeaseID) ([]kvimpl.LeaseInfo, error) {
+func (r *remoteLeases) Find(ctx context.Context, ids []kv.LeaseID) ([]kv.LeaseInfo, error) {
 	if r.ahead != nil {
 		if err := r.lookAhead(ctx); err != nil {
 			return nil, err
 		}
 	}
-	infos := make([]kvimpl.LeaseInfo, len(ids))
-	var missing []*kvimpl.LeaseInfo
+	infos := make([]kv.LeaseInfo, len(ids))
+	var missing []*kv.LeaseInfo
 	for i, id := range ids {
 		note, found, err := r.known.get(id)
 		if err != nil {
 			return nil, err
 		}
-		infos[i].LeaseInfo = kv.LeaseInfo{ID: id, TTL: time.Duration(note[0]), Remaining: time.Duration(note[1])}
-		infos[i].Kind = kvimpl.LeaseKind(note[2])
+		infos[i] = kv.LeaseInfo{
+			ID:        id,
+			TTL:       time.Duration(note[0]),
+			Remaining: time.Duration(note[1]),
+			Kind:      kv.LeaseKind(note[2]),
+		}
 		if !found && !r.listed {
 			missing = append(missing, &infos[i])
 		}
@@ -253,8 +261,7 @@ func (r *remoteLeases) follow(ctx context.Context, item *LeasedItem) error {
 			item.Lease = 0
 			return nil
 		}
-		var info kvimpl.LeaseInfo
-		info.LeaseInfo, err = r.db.TimeToLive(ctx, now.Lease, kvimpl.KindTo(&info.Kind))
+		info, err := r.db.TimeToLive(ctx, now.Lease)
 		if !errors.Is(err, kv.ErrLeaseNotFound) {
 			item.Lease = now.Lease
 			item.Info = info
@@ -265,18 +272,18 @@ func (r *remoteLeases) follow(ctx context.Context, item *LeasedItem) error {
 	return fmt.Errorf("key %s gets new leases faster than they can be looked up", quote.Line(item.Key))
 }
 
-func (r *remoteLeases) remember(l *kvimpl.LeaseInfo) error {
+func (r *remoteLeases) remember(l *kv.LeaseInfo) error {
 	return r.known.put(l.ID, leaseNote{int64(l.TTL), int64(l.Remaining), int64(l.Kind)})
 }
 
 // lookUp completes leases of which only the ID is set.
-func (r *remoteLeases) lookUp(ctx context.Context, leases []*kvimpl.LeaseInfo) error {
-	_, err := concurrently(leases, func(l *kvimpl.LeaseInfo) error {
-		info, err := r.db.TimeToLive(ctx, l.ID, kvimpl.KindTo(&l.Kind))
+func (r *remoteLeases) lookUp(ctx context.Context, leases []*kv.LeaseInfo) error {
+	_, err := concurrently(leases, func(l *kv.LeaseInfo) error {
+		info, err := r.db.TimeToLive(ctx, l.ID)
 		if errors.Is(err, kv.ErrLeaseNotFound) {
 			return nil
 		}
-		l.LeaseInfo = info
+		*l = info
 		return err
 	})
 	for i := 0; i < len(leases) && err == nil; i++ {

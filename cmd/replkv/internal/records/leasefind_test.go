@@ -14,6 +14,7 @@ import (
 	"github.com/replkv/replkv/internal/testkit/sweep"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/replkvtest"
+	"github.com/replkv/replkv/store/leasetable"
 )
 
 // The first and the last key share a lease, which ends during the export.
@@ -35,7 +36,7 @@ func TestExportFindsLeasesInPages(t *testing.T) {
 			defer finder.Close()
 			n := 0
 			for item, err := range WithLeases(ctx, db.Scan(ctx, kv.All()), finder) {
-				if err != nil || item.Info.ID != item.Lease || item.Info.TTL != time.Hour || item.Info.Kind != kvimpl.LeaseKindOf(item.Lease != shared) {
+				if err != nil || item.Info.ID != item.Lease || item.Info.TTL != time.Hour || item.Info.Kind != leasetable.KindOf(item.Lease != shared) {
 					t.Fatalf("item = %+v, %v; want the ID and kind of its lease, and a TTL of 1h", item, err)
 				}
 				if n == 0 {

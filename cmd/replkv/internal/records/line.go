@@ -4,7 +4,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -34,10 +33,10 @@ type Line struct {
 	WholeTTL  int64  `json:"wholeTtlMs,omitempty"`
 }
 
-var leaseKinds = []string{kvimpl.LeaseUnknown: "", kvimpl.LeaseGranted: "grant", kvimpl.LeaseOwn: "ttl"}
+var leaseKinds = []string{kv.LeaseKindUnknown: "", kv.LeaseKindGrant: "grant", kv.LeaseKindTTL: "ttl"}
 
 // SetLease adds the details of the key's lease. origin identifies the cluster that has granted it.
-func (l *Line) SetLease(info kvimpl.LeaseInfo, origin string) {
+func (l *Line) SetLease(info kv.LeaseInfo, origin string) {
 	l.TTL = int64(roundedTTL(info.Remaining) / time.Second)
 	l.LeaseText = strconv.FormatInt(int64(l.Lease), 10)
 	l.Cluster = origin

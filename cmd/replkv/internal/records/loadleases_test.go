@@ -45,11 +45,11 @@ func importText(t *testing.T, l *Loader, text string, want Counts) string {
 	return notes.String()
 }
 
-func leaseOfKey(t *testing.T, db kv.Store, key string) (info kvimpl.LeaseInfo) {
+func leaseOfKey(t *testing.T, db kv.Store, key string) (info kv.LeaseInfo) {
 	t.Helper()
 	item, err := db.Get(t.Context(), key)
 	succeeds(t, err)
-	info.LeaseInfo, err = db.TimeToLive(t.Context(), item.Lease, kv.WithKeys(), kvimpl.KindTo(&info.Kind))
+	info, err = db.TimeToLive(t.Context(), item.Lease, kv.WithKeys())
 	succeeds(t, err)
 	return info
 }
@@ -64,7 +64,7 @@ func TestImportRecreatesTTL(t *testing.T) {
 			}
 			for range 2 {
 				notes := importText(t, &Loader{DB: db}, ttlLines(7, "a", "b")+ttlLines(8, "c"), Counts{Written: 3})
-				if l := leaseOfKey(t, db, "a"); notes != "" || l.ID != 7 || l.Kind != kvimpl.LeaseOwn || l.TTL != time.Hour || len(l.Keys) != 2 {
+				if l := leaseOfKey(t, db, "a"); notes != "" || l.ID != 7 || l.Kind != kv.LeaseKindTTL || l.TTL != time.Hour || len(l.Keys) != 2 {
 					t.Fatalf("%+v, notes %q", l, notes)
 				}
 			}
@@ -94,7 +94,7 @@ func TestResumedImportSharesLease(t *testing.T) {
 					want = Counts{Written: 2, Existed: 1}
 				}
 				importText(t, &Loader{DB: db, IfAbsent: ifAbsent}, ttlLines(7, "a", "b", "c"), want)
-				if l := leaseOfKey(t, db, "a"); (l.ID != 7) != collides || l.ID&kvimpl.DrawnBit != 0 || l.Kind != kvimpl.LeaseOwn || len(l.Keys) != 3 {
+				if l := leaseOfKey(t, db, "a"); (l.ID != 7) != collides || l.ID&kvimpl.DrawnBit != 0 || l.Kind != kv.LeaseKindTTL || len(l.Keys) != 3 {
 					t.Errorf("collision %v, --if-absent %v: %+v", collides, ifAbsent, l)
 				}
 			})
@@ -156,7 +156,7 @@ func TestImportFallsBackToGrant(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			db := replkvtest.Client(t, replkvtest.Open(t))
 			notes := importText(t, &Loader{DB: db}, c.text, Counts{Written: 2})
-			if l := leaseOfKey(t, db, "b"); strings.Count(notes, c.want) != 1 || l.ID != 8 || l.Kind != kvimpl.LeaseGranted || l.TTL != time.Minute {
+			if l := leaseOfKey(t, db, "b"); strings.Count(notes, c.want) != 1 || l.ID != 8 || l.Kind != kv.LeaseKindGrant || l.TTL != time.Minute {
 				t.Errorf("%+v, notes %q, want %q once", l, notes, c.want)
 			}
 		})

@@ -16,7 +16,6 @@ import (
 
 	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/internal/cli"
-	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -165,7 +164,7 @@ func (row *imported) describeLease(r *Record) error {
 	if err != nil || ms < 0 || ms > float64(kv.MaxLongLeaseTTL.Milliseconds()) {
 		return errors.New("its wholeTtlMs is out of range")
 	}
-	r.kind = kvimpl.LeaseKind(kind)
+	r.kind = kv.LeaseKind(kind)
 	r.wholeTTL = max(kv.MinLeaseTTL, time.Duration(math.Ceil(ms))*time.Millisecond)
 	if r.ttl > roundedTTL(r.wholeTTL) { // the line has been edited, and ttl decides when the key ends
 		r.wholeTTL = r.ttl

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/replkv/replkv/internal/base/quote"
-	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -19,7 +18,7 @@ type Record struct {
 	origin   string        // the cluster that has granted the lease; "" if that is not known
 	ttl      time.Duration // what is left of it; 0 if that is not known
 	wholeTTL time.Duration // what a keep-alive gives
-	kind     kvimpl.LeaseKind
+	kind     kv.LeaseKind
 	entry    int64 // its number in the input of import; 0 for copy
 }
 
