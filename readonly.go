@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 
 	"github.com/replkv/replkv/internal/base/asynclog"
+	"github.com/replkv/replkv/internal/base/hint"
 	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/internal/kvimpl"
 	"github.com/replkv/replkv/internal/member/datadir"
@@ -25,6 +26,7 @@ import (
 // work on it. Writes and watches return ErrReadOnly. No key expires, and no history is compacted.
 // It is safe for concurrent use.
 type Reader struct {
+	handle // must be first
 	readerDoor
 
 	dir    *datadir.Reader
@@ -80,6 +82,7 @@ func openReadOnly(given Config) (_ *Reader, err error) {
 	} else if err != nil {
 		return nil, err
 	}
+	r.handle = hint.LocalHandle(r.dir.Cluster)
 	r.readerDoor = bridge.NewReaderDoor(r.dir)
 	return r, nil
 }

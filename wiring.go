@@ -7,6 +7,7 @@ import (
 
 	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/failing"
+	"github.com/replkv/replkv/internal/base/hint"
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/internal/bridge"
 	"github.com/replkv/replkv/internal/member/call"
@@ -166,6 +167,7 @@ func (db *DB) createParts(start archiveStart) {
 	db.lines.Revision = func() Revision { return db.state.State().Revision }
 	db.lines.Busy = db.busy
 	db.group = db.newGroup()
+	db.handle = hint.LocalHandle(db.group.Cluster)
 	db.readers = wait.NewPool(db.ctx)
 	db.certificate = certificate.NewWatch(db.cfg.ID, db.cfg.peerTLS(), db.log, db.failing)
 	db.calls = db.newCalls()

@@ -5,10 +5,6 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// AsDB returns the ID of a member's cluster, which is zero if it has none yet. Package replkv sets
-// it, because a client must not import that package.
-var AsDB = func(kv.KV) (cluster [16]byte, ok bool) { return cluster, false }
-
 // owned is a snapshot that knows its store. It has the optional methods that kv/optional.go lists.
 type owned struct {
 	kv.Snapshot
@@ -35,7 +31,7 @@ func (o owned) Serves(s kv.KV) (yes, known bool) {
 	if s == o.owner {
 		return true, s != nil
 	}
-	own, _ := AsDB(o.owner)
-	other, isDB := AsDB(s)
-	return own == other || own == [16]byte{} || other == [16]byte{}, isDB || hint.IsClient(s)
+	own, _ := hint.ClusterOf(o.owner)
+	other, known := hint.ClusterOf(s)
+	return own == other || own == [16]byte{} || other == [16]byte{}, known
 }

@@ -7,5 +7,7 @@
 //   - A [Lineages] lets a mirror or a watch notice that another store has taken a client's address.
 //   - [MarkRemote] and a [Slot] tell a member that a call comes from one of its remote clients.
 //
-// Invariant: the package imports nothing of replkv but other helpers, because package kv imports it.
+// A [Handle] tells whether there is such a wrapper.
+//
+// Invariant: the package imports nothing of replkv, because package kv imports it.
 package hint
