@@ -72,11 +72,11 @@ func TestRaftRefusalIsTyped(t *testing.T) {
 // TestLargestBatchFitsEntry checks that an entry has room for the largest batch that any Config
 // allows, because another member may have such a Config.
 func TestLargestBatchFitsEntry(t *testing.T) {
-	c := Config{MaxKeyBytes: write.MostKeyBytes, MaxValueBytes: write.MostValueBytes}
-	if c.writeLimits().BatchBytes() != write.MostBatchBytes {
-		t.Errorf("the largest batch has %d bytes, another member's may have %d", c.writeLimits().BatchBytes(), write.MostBatchBytes)
+	c := Config{MaxKeyBytes: write.MaxKeyBytes, MaxValueBytes: write.MaxValueBytes}
+	if c.writeLimits().BatchBytes() != write.MaxBatchBytes {
+		t.Errorf("the largest batch has %d bytes, another member's may have %d", c.writeLimits().BatchBytes(), write.MaxBatchBytes)
 	}
-	if n := write.MostBatchBytes + command.EnvelopeOverhead(1); n > transport.MaxEntryBytes {
+	if n := write.MaxBatchBytes + command.EnvelopeOverhead(1); n > transport.MaxEntryBytes {
 		t.Errorf("an entry of %d bytes cannot be sent", n)
 	}
 }

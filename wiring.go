@@ -56,7 +56,7 @@ func newDB(cfg Config, guard *gate.Gate) *DB {
 		backups: make(chan struct{}, maxBackups),
 	}
 	db.busy = busy.NewMeter(
-		timeouts.MostAllowance.Of(cfg.ElectionTimeout),
+		timeouts.MaxAllowance.Of(cfg.ElectionTimeout),
 		timeouts.LatencyMemory.Of(cfg.ElectionTimeout),
 		cfg.edges().Latency,
 	)
@@ -213,7 +213,7 @@ func (db *DB) attachParts() {
 
 // newHandler creates the server of the other members' requests.
 func (db *DB) newHandler() *peer.Handler {
-	return peer.NewHandler(db.group, db.node, db.leases, write.MostBatchBytes)
+	return peer.NewHandler(db.group, db.node, db.leases, write.MaxBatchBytes)
 }
 
 // newNode creates what runs raft. Its Start receives three later parts: the FSM to apply entries,

@@ -23,8 +23,8 @@ type otherSide struct {
 }
 
 func (o *otherSide) allows(streams int) bool {
-	most := o.streams.Load()
-	return most == 0 || int64(streams) <= int64(most)
+	maxStreams := o.streams.Load()
+	return maxStreams == 0 || int64(streams) <= int64(maxStreams)
 }
 
 // notingCreds sees the decrypted bytes of a connection.
@@ -58,8 +58,8 @@ func (c *notingConn) Read(b []byte) (int, error) {
 	c.received.Add(int64(n))
 	if c.limit != nil {
 		c.first = append(c.first, b[:n]...)
-		if most, known := announcedStreams(c.first); known {
-			c.limit.Store(most)
+		if maxStreams, known := announcedStreams(c.first); known {
+			c.limit.Store(maxStreams)
 			c.limit = nil
 			c.first = nil
 		}
@@ -68,7 +68,7 @@ func (c *notingConn) Read(b []byte) (int, error) {
 }
 
 // announcedStreams parses the beginning of what a server sends. known is false if it needs more.
-func announcedStreams(b []byte) (most uint32, known bool) {
+func announcedStreams(b []byte) (maxStreams uint32, known bool) {
 	const (
 		headerBytes, settingBytes           = 9, 6
 		settingsFrame, maxConcurrentStreams = 4, 3
@@ -85,8 +85,8 @@ func announcedStreams(b []byte) (most uint32, known bool) {
 	}
 	for s := b[headerBytes:end]; len(s) >= settingBytes; s = s[settingBytes:] {
 		if binary.BigEndian.Uint16(s) == maxConcurrentStreams {
-			most = binary.BigEndian.Uint32(s[2:])
+			maxStreams = binary.BigEndian.Uint32(s[2:])
 		}
 	}
-	return most, true
+	return maxStreams, true
 }

@@ -203,11 +203,11 @@ func TestOneAddressAndOneMember(t *testing.T) {
 		fault       func(context.Context, string) error
 		refusesDial int32
 		fails       bool
-		mostDials   int32
+		maxDials    int32
 	}{
-		"it is busy":                {fault: slow, mostDials: 3},
-		"its store is closed":       {fault: failWith(kv.ErrClosed), fails: true, mostDials: 12},
-		"one connection is refused": {refusesDial: 2, mostDials: 3},
+		"it is busy":                {fault: slow, maxDials: 3},
+		"its store is closed":       {fault: failWith(kv.ErrClosed), fails: true, maxDials: 12},
+		"one connection is refused": {refusesDial: 2, maxDials: 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -230,7 +230,7 @@ func TestOneAddressAndOneMember(t *testing.T) {
 					w.serve(t, "a", f)
 					synctest.Wait()
 				}
-				if _, err := c.Count(t.Context(), kv.All()); (err != nil) != test.fails || dials.Load() > test.mostDials {
+				if _, err := c.Count(t.Context(), kv.All()); (err != nil) != test.fails || dials.Load() > test.maxDials {
 					t.Errorf("got %v after %d connections", err, dials.Load())
 				}
 			})

@@ -17,8 +17,8 @@ import (
 // to a member that does not work.
 
 const (
-	// mostSpares limits the spare links of an endpoint.
-	mostSpares = 32
+	// maxSpares limits the spare links of an endpoint.
+	maxSpares = 32
 	// spareIdleTime is after how long gRPC closes one without calls. A NAT or a balancer may forget an
 	// idle connection without saying so.
 	spareIdleTime = 30 * time.Second
@@ -50,7 +50,7 @@ func (e *endpoint) spareLocked() (best *link, added <-chan struct{}) {
 			best = l
 		}
 	}
-	if !best.fullLocked() || n >= mostSpares || e.closed {
+	if !best.fullLocked() || n >= maxSpares || e.closed {
 		return best, nil
 	}
 	if e.spares.added == nil {

@@ -78,9 +78,9 @@ func joinLine(store kv.KV, q queue, me spot) (l *line, leave func()) {
 	return l, leave
 }
 
-// mostChecked is how many places a waiter checks one by one. If all of them are gone, it scans the
+// maxChecked is how many places a waiter checks one by one. If all of them are gone, it scans the
 // queue.
-const mostChecked = 16
+const maxChecked = 16
 
 // before returns the nearest known places ahead of me. all is true if no other place can be ahead
 // of me. A scan that lacks me cannot show that.
@@ -88,7 +88,7 @@ func (l *line) before(me spot) (spots []spot, all bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	i, known := slices.BinarySearchFunc(l.spots, me, spot.compare)
-	return slices.Clone(l.spots[max(0, i-mostChecked):i]), known && i <= mostChecked && l.through >= me.created
+	return slices.Clone(l.spots[max(0, i-maxChecked):i]), known && i <= maxChecked && l.through >= me.created
 }
 
 // scanned returns the revision of the latest scan.

@@ -33,7 +33,7 @@ func serveLog(t *testing.T) *clientv3.Client {
 		must[replkv.Revision](t)(db.Set(t.Context(), fmt.Sprintf("log/%03d", i), bytes.Repeat([]byte{byte(i)}, logItemBytes)))
 	}
 	l := netlimit.New(must[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0")), 0)
-	l.MostUnread = 1 << 20
+	l.MaxUnread = 1 << 20
 	s := grpc.NewServer(replkv.ServerOptions()...)
 	if err := etcd.Register(db, s, etcd.Options{}); err != nil {
 		t.Fatal(err)

@@ -14,11 +14,11 @@ import (
 // page. The server remembers where pages have ended, and derives the next count from that.
 
 const (
-	mostBookmarks    = 256
+	maxBookmarks     = 256
 	maxBookmarkBytes = 4 << 10 // of the two keys
-	// leastBookmarked is the number of keys below which counting them is about as cheap as using a
+	// minBookmarked is the number of keys below which counting them is about as cheap as using a
 	// bookmark.
-	leastBookmarked = 256
+	minBookmarked = 256
 	// changeCost is how many keys can be counted in the time that it takes to correct a count for
 	// one changed key.
 	changeCost = 32
@@ -61,12 +61,12 @@ func (b *bookmarks) take(all replkv.Range, last string, rev replkv.Revision) (m 
 }
 
 func (b *bookmarks) put(m bookmark) {
-	if m.rest < leastBookmarked || len(m.last)+len(m.end) > maxBookmarkBytes {
+	if m.rest < minBookmarked || len(m.last)+len(m.end) > maxBookmarkBytes {
 		return
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.list) == mostBookmarks {
+	if len(b.list) == maxBookmarks {
 		b.list = slices.Delete(b.list, 0, 1)
 	}
 	b.list = append(b.list, m)

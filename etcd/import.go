@@ -27,8 +27,8 @@ import (
 
 // The highest limits that a replkv.Config can have.
 const (
-	mostKeyBytes   = 64 << 10
-	mostValueBytes = 3 << 20
+	maxKeyBytes   = 64 << 10
+	maxValueBytes = 3 << 20
 )
 
 // ErrWouldLoseWrites means that Import has written nothing, because it would have to leave out
@@ -119,8 +119,8 @@ func (im *importer) survey(ctx context.Context) (err error) {
 	if err := im.findLive(ctx); err != nil {
 		return err
 	}
-	if im.users, err = importUsers(im.tx); len(im.users) > mostValueBytes {
-		return fmt.Errorf("%w: the users and roles take %d bytes; the limit is %d bytes", replkv.ErrTooLarge, len(im.users), mostValueBytes)
+	if im.users, err = importUsers(im.tx); len(im.users) > maxValueBytes {
+		return fmt.Errorf("%w: the users and roles take %d bytes; the limit is %d bytes", replkv.ErrTooLarge, len(im.users), maxValueBytes)
 	}
 	return err
 }
@@ -203,10 +203,10 @@ func (im *importer) keep(c surveyed) error {
 	case string(c.key) == usersKey:
 		im.loss = fmt.Errorf("%w: the key %q is reserved; move its value to another key in etcd, and delete it", ErrWouldLoseWrites, usersKey)
 		return nil
-	case len(c.key) > mostKeyBytes:
-		return fmt.Errorf("%w: key %.200q is %d bytes long; the limit is %d bytes", replkv.ErrTooLarge, c.key, len(c.key), mostKeyBytes)
-	case c.valueBytes > mostValueBytes:
-		return fmt.Errorf("%w: the value of key %.200q is %d bytes long; the limit is %d bytes (the highest MaxValueBytes)", replkv.ErrTooLarge, c.key, c.valueBytes, mostValueBytes)
+	case len(c.key) > maxKeyBytes:
+		return fmt.Errorf("%w: key %.200q is %d bytes long; the limit is %d bytes", replkv.ErrTooLarge, c.key, len(c.key), maxKeyBytes)
+	case c.valueBytes > maxValueBytes:
+		return fmt.Errorf("%w: the value of key %.200q is %d bytes long; the limit is %d bytes (the highest MaxValueBytes)", replkv.ErrTooLarge, c.key, c.valueBytes, maxValueBytes)
 	}
 	if l := im.leases[c.lease]; l != nil {
 		l.keys, l.bytes = l.keys+1, l.bytes+uint64(len(c.key))

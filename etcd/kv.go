@@ -186,8 +186,8 @@ func hasFilters(r *pb.RangeRequest) bool {
 }
 
 func passesFilters(r *pb.RangeRequest, it replkv.Item) bool {
-	within := func(rev replkv.Revision, least, most int64) bool {
-		return (least == 0 || int64(rev) >= least) && (most == 0 || int64(rev) <= most)
+	within := func(rev replkv.Revision, lower, upper int64) bool {
+		return (lower == 0 || int64(rev) >= lower) && (upper == 0 || int64(rev) <= upper)
 	}
 	return within(it.ModRevision, r.MinModRevision, r.MaxModRevision) && within(it.CreateRevision, r.MinCreateRevision, r.MaxCreateRevision)
 }

@@ -48,7 +48,7 @@ func (s *server) checkSize(m proto.Message) error {
 
 // watchCounts limits the watches of each connection.
 type watchCounts struct {
-	most int
+	limit int
 
 	mu sync.Mutex
 	of map[any]int // see connectionOf
@@ -67,8 +67,8 @@ func connectionOf(ctx context.Context) any {
 func (c *watchCounts) add(conn any) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.of[conn] >= c.most {
-		return fmt.Errorf("%w: this connection already has %d watches, which is the limit", replkv.ErrOverloaded, c.most)
+	if c.of[conn] >= c.limit {
+		return fmt.Errorf("%w: this connection already has %d watches, which is the limit", replkv.ErrOverloaded, c.limit)
 	}
 	c.of[conn]++
 	return nil

@@ -93,9 +93,9 @@ func (s *server) resolve(ctx context.Context, tx *replkv.ReadTx, r *pb.TxnReques
 	return nil
 }
 
-// mostComparedBytes limits the values that keep repeats in comparisons, where they count towards
+// maxComparedBytes limits the values that keep repeats in comparisons, where they count towards
 // the size of the request.
-const mostComparedBytes = 64 << 10
+const maxComparedBytes = 64 << 10
 
 // keep completes set with what put keeps of the item. It returns the comparisons that hold while
 // that is the same, to follow those in earlier.
@@ -109,7 +109,7 @@ func keep(put *pb.PutRequest, item *replkv.Item, set *replkv.Op, earlier []replk
 		for _, c := range earlier {
 			compared += len(c.Value)
 		}
-		if compared > mostComparedBytes {
+		if compared > maxComparedBytes {
 			return append(proof, replkv.Unchanged(key, item.ModRevision))
 		}
 		proof = append(proof, replkv.Compare{Range: key, Target: replkv.TargetValue, Is: replkv.Equal, Value: item.Value})

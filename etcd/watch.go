@@ -23,9 +23,9 @@ import (
 const (
 	noWatch   = -1       // the watch ID in responses that do not belong to a single watch
 	maxShared = 16 << 10 // see sendShared
-	// mostRounds limits how often events may overtake a progress request. It is then dropped, as etcd drops one while a
+	// maxRounds limits how often events may overtake a progress request. It is then dropped, as etcd drops one while a
 	// watch is behind.
-	mostRounds = 100
+	maxRounds = 100
 )
 
 type watchServer struct {
@@ -179,7 +179,7 @@ func (one *watch) advance(rev replkv.Revision) {
 // them after the revision of the answer, so that must not be lower than an event that it has received meanwhile.
 func (w *watchStream) answerProgress() error {
 	if w.asked != 0 && w.behind == 0 && w.sent > w.asked {
-		if w.rounds++; w.rounds > mostRounds {
+		if w.rounds++; w.rounds > maxRounds {
 			w.asked = 0
 			return nil
 		}

@@ -134,7 +134,7 @@ func (t IndexedTable[T]) endSweep(ctx context.Context, name string, began Revisi
 
 // sweep goes through tidyRows rows, or through least if that is more. It returns true if it has
 // ended the sweep.
-func (p tidyStep[T]) sweep(ctx context.Context, flag Item, least int) (ended bool, err error) {
+func (p tidyStep[T]) sweep(ctx context.Context, flag Item, minimum int) (ended bool, err error) {
 	t, x := p.table, p.index
 	stored, err := optional(p.at.Get(t.sweepKey(x.Name)))
 	if err != nil {
@@ -146,7 +146,7 @@ func (p tidyStep[T]) sweep(ctx context.Context, flag Item, least int) (ended boo
 	}
 	began := time.Now()
 	saved := stored.ModRevision
-	for done, n := 0, tidyRows; n > 0; n = min(least-done, batchKeys) {
+	for done, n := 0, tidyRows; n > 0; n = min(minimum-done, batchKeys) {
 		rows, err := p.sweepAfter(ctx, string(progress.After), n)
 		if err != nil {
 			return false, err
@@ -159,7 +159,7 @@ func (p tidyStep[T]) sweep(ctx context.Context, flag Item, least int) (ended boo
 			return false, err
 		}
 		if done == 0 && time.Since(began) < quickRows {
-			least = max(least, n+batchKeys)
+			minimum = max(minimum, n+batchKeys)
 		}
 		done += n
 	}

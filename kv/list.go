@@ -18,7 +18,7 @@ type ListEntry struct {
 
 // A page of List has listWaste keys for each entry that the page before it has finished, within
 // these limits. So large groups are skipped, and small ones are read through.
-const leastListPage, mostListPage, listWaste = 2, 1000, 8
+const minListPage, maxListPage, listWaste = 2, 1000, 8
 
 // List yields the keys that begin with prefix, as a file system lists a directory, or S3 a bucket.
 // Keys that contain the delimiter after the prefix form a group, which is yielded once. So "a/b",
@@ -76,7 +76,7 @@ func List(ctx context.Context, s KV, prefix, delimiter string, opts ...ScanOptio
 			if read < page {
 				return
 			}
-			page = min(max(listWaste*(finished-1), leastListPage), mostListPage)
+			page = min(max(listWaste*(finished-1), minListPage), maxListPage)
 		}
 	}
 }

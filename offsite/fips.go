@@ -28,14 +28,14 @@ func (c checksum) Sum(b []byte) (sum []byte) {
 
 func (checksum) Close() {}
 
-// leastFIPSSecretBytes follows from the 112 bits that FIPS 140 demands of an HMAC key. A
+// minFIPSSecretBytes follows from the 112 bits that FIPS 140 demands of an HMAC key. A
 // signature's key has a prefix.
-const leastFIPSSecretBytes = 112/8 - len("AWS4")
+const minFIPSSecretBytes = 112/8 - len("AWS4")
 
 // checkFIPSSecret returns an error for a secret that would make crypto/hmac panic with fips140=only.
 func checkFIPSSecret(keys credentials.Value) error {
-	if fips140.Enforced() && len(keys.SecretAccessKey) < leastFIPSSecretBytes {
-		return fmt.Errorf("the secret access key is too short for fips140=only: use one of at least %d characters", leastFIPSSecretBytes)
+	if fips140.Enforced() && len(keys.SecretAccessKey) < minFIPSSecretBytes {
+		return fmt.Errorf("the secret access key is too short for fips140=only: use one of at least %d characters", minFIPSSecretBytes)
 	}
 	return nil
 }

@@ -18,7 +18,7 @@ func TestS3(t *testing.T) {
 	s := newServer(t)
 	t.Run("bucket", func(t *testing.T) {
 		must(t, s.bucket("check-other").Put(t.Context(), "a", strings.NewReader("not in the prefix check"), 1))
-		must(t, membucket.Check(t.Context(), s.bucket("/check/"), 2*leastPartBytes+1))
+		must(t, membucket.Check(t.Context(), s.bucket("/check/"), 2*minPartBytes+1))
 	})
 	t.Run("pages", func(t *testing.T) { testPages(t, s) })
 	t.Run("errors", func(t *testing.T) {

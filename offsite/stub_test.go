@@ -63,7 +63,7 @@ func stubbed(t *testing.T, endpoint string, f transportFunc) archive.Bucket {
 }
 
 // largeBytes is the size of an object with two parts.
-const largeBytes = leastPartBytes + 1
+const largeBytes = minPartBytes + 1
 
 func putBytes(ctx context.Context, b archive.Bucket, size int) error {
 	return b.Put(ctx, "name", strings.NewReader(strings.Repeat("x", size)), int64(size))

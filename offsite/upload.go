@@ -17,8 +17,8 @@ import (
 // S3 accepts 10,000 parts of at least 5 MiB. One part is in memory, and one request is enough for a
 // chunk.
 const (
-	leastPartBytes = 6 << 20
-	plannedParts   = 9000 // leaves room for an estimate that is too low
+	minPartBytes = 6 << 20
+	plannedParts = 9000 // leaves room for an estimate that is too low
 )
 
 func (b *s3Bucket) Put(ctx context.Context, name string, r io.Reader, size int64) error {
@@ -33,7 +33,7 @@ func (b *s3Bucket) Put(ctx context.Context, name string, r io.Reader, size int64
 		return err
 	}
 	opts := minio.PutObjectOptions{
-		PartSize: uint64(max(leastPartBytes, size/plannedParts)),
+		PartSize: uint64(max(minPartBytes, size/plannedParts)),
 		// With a checksum, a server refuses bytes that have changed on the way. Buckets with Object
 		// Lock demand one. minio sends a large object to Google in one request, and cannot know its
 		// checksum beforehand. The store reads it back.
@@ -53,15 +53,15 @@ func (b *s3Bucket) Put(ctx context.Context, name string, r io.Reader, size int64
 // bufferIfSmall returns the content of r, and its length if it fits in one part. Otherwise the
 // length is -1.
 func bufferIfSmall(r io.Reader, estimate int64) (body io.Reader, length int64, err error) {
-	if estimate >= leastPartBytes {
+	if estimate >= minPartBytes {
 		return strictReader{r}, -1, nil
 	}
 	head := bytes.NewBuffer(make([]byte, 0, max(estimate, 0)+estimate/64+4*bytes.MinRead))
-	n, err := head.ReadFrom(io.LimitReader(r, leastPartBytes))
+	n, err := head.ReadFrom(io.LimitReader(r, minPartBytes))
 	if err != nil {
 		return nil, 0, err
 	}
-	if n < leastPartBytes {
+	if n < minPartBytes {
 		return bytes.NewReader(head.Bytes()), n, nil // it can seek, so minio can retry
 	}
 	return strictReader{io.MultiReader(head, r)}, -1, nil

@@ -133,7 +133,7 @@ func (f failsOnce) Read(p []byte) (int, error) {
 }
 
 func TestErrorWithTheLastByteOfAPart(t *testing.T) {
-	content := failsOnce{bytes.NewReader(make([]byte, leastPartBytes)), errors.New("broken")}
+	content := failsOnce{bytes.NewReader(make([]byte, minPartBytes)), errors.New("broken")}
 	if err := stubbed(t, "http://s3.test", accept).Put(t.Context(), "name", content, largeBytes); !errors.Is(err, content.err) {
 		t.Errorf("Put returned %v, want the reader's error", err)
 	}

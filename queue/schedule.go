@@ -40,12 +40,12 @@ func origin(s Schedule, recorded, now time.Time) time.Time {
 // following is s.Next, but gets past a time that the clocks skip. time.Date may answer for such a
 // time with an earlier one, so a schedule that is built on it stands still until they have jumped.
 func following(s Schedule, t time.Time) time.Time {
-	const step, longestJump = 15 * time.Minute, 24 * time.Hour
+	const step, maxJump = 15 * time.Minute, 24 * time.Hour
 	next := s.Next(t).UTC()
 	if next.After(t) || next.IsZero() {
 		return next
 	}
-	for wait := step; wait <= longestJump; wait += step {
+	for wait := step; wait <= maxJump; wait += step {
 		if later := s.Next(t.Add(wait)); later.After(t.Add(wait)) {
 			return later.UTC()
 		}

@@ -99,7 +99,7 @@ func TestJSONIsIndented(t *testing.T) {
 		`12`: "", `"text"`: "", `{"a":1} x`: "", `{"a":`: "", "": "",
 		strings.Repeat(`["]",`, 4000) + "1" + strings.Repeat("]", 4000): "",
 	} {
-		if got := indentJSON([]byte(value), mostJSONBytes); got != want {
+		if got := indentJSON([]byte(value), maxJSONBytes); got != want {
 			t.Errorf("%.50q: got %.100q, want %q", value, got, want)
 		}
 	}

@@ -8,9 +8,9 @@ import (
 // Limits for JSON that is shown indented. Indentation grows with the square of the depth, so a
 // small value could otherwise fill the memory.
 const (
-	mostJSONBytes     = 64 << 10
-	mostJSONDepth     = 32
-	mostIndentedBytes = 128 << 10
+	maxJSONBytes     = 64 << 10
+	maxJSONDepth     = 32
+	maxIndentedBytes = 128 << 10
 )
 
 // indentJSON returns an indented copy of a JSON object or array. It returns "" for other values,
@@ -23,7 +23,7 @@ func indentJSON(value []byte, maxBytes int) string {
 	tokens := json.NewDecoder(bytes.NewReader(value))
 	tokens.UseNumber()
 	depth, deepest := 0, 0
-	for token, err := tokens.Token(); err == nil && deepest <= mostJSONDepth; token, err = tokens.Token() {
+	for token, err := tokens.Token(); err == nil && deepest <= maxJSONDepth; token, err = tokens.Token() {
 		switch token {
 		case json.Delim('{'), json.Delim('['):
 			depth++
@@ -33,7 +33,7 @@ func indentJSON(value []byte, maxBytes int) string {
 		deepest = max(deepest, depth)
 	}
 	var out bytes.Buffer
-	if deepest == 0 || deepest > mostJSONDepth || json.Indent(&out, value, "", "  ") != nil || out.Len() > mostIndentedBytes {
+	if deepest == 0 || deepest > maxJSONDepth || json.Indent(&out, value, "", "  ") != nil || out.Len() > maxIndentedBytes {
 		return ""
 	}
 	return out.String()

@@ -67,7 +67,7 @@ func (b *browser) versions(ctx context.Context, p *keyPage) error {
 		if err != nil {
 			return err
 		}
-		p.Versions = append(p.Versions, version{item, showValue(item, p.Hex, mostJSONBytes)})
+		p.Versions = append(p.Versions, version{item, showValue(item, p.Hex, maxJSONBytes)})
 		if item.Version == 1 {
 			p.End = fmt.Sprintf("The key was created at revision %d.", item.CreateRevision)
 			return nil

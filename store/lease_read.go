@@ -49,10 +49,10 @@ func (f *frozenLeases) read(read func(*leaseReader) error) (err error) {
 func (f *frozenLeases) Page(from kv.LeaseID, n int) (out []leasetable.Lease, err error) {
 	err = f.read(func(r *leaseReader) error {
 		for _, space := range leaseSpaces {
-			most := len(out) + n
+			maxCount := len(out) + n
 			err := visitLeases(r.from, space, from, func(l Lease) bool {
 				out = append(out, l.forTable())
-				return len(out) < most
+				return len(out) < maxCount
 			})
 			if err != nil {
 				return err

@@ -34,7 +34,7 @@ func (s *Store) Swept() kv.Revision {
 // Without a call, there is no limit.
 func (s *Store) SetRoom(bytes int64) {
 	size, _ := s.Size() // it fails only if the store does no more work
-	s.mostBytes.Store(new(min(bytes, math.MaxInt64-size) + size))
+	s.maxBytes.Store(new(min(bytes, math.MaxInt64-size) + size))
 }
 
 // room gathers the facts for the rule that limits copies.
@@ -43,8 +43,8 @@ func (s *Store) room(e *database, opened time.Time) index.Room {
 	s.mu.Lock()
 	r.Linked = s.mu.checkpoints > 0
 	s.mu.Unlock()
-	if most := s.mostBytes.Load(); most != nil {
-		r.Quota = *most - e.Size()
+	if maxBytes := s.maxBytes.Load(); maxBytes != nil {
+		r.Quota = *maxBytes - e.Size()
 	}
 	own := s.opts.Limits
 	if own == nil {

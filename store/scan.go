@@ -19,8 +19,8 @@ import (
 // overlap if the disk is slow.
 
 const (
-	// mostMissing is how many values a caller's scan reads together.
-	mostMissing = 64
+	// maxMissing is how many values a caller's scan reads together.
+	maxMissing = 64
 	// firstItems is the most items that a page has room for at first. A short range may have a high
 	// limit.
 	firstItems = 128
@@ -59,7 +59,7 @@ type missingValue struct {
 
 // scanPage reads a page of r from the index rows. If fill is true, it offers the page to the cache.
 func scanPage(src index.Source, r kv.Range, p Page, fill bool) (items []kv.Item, more bool, err error) {
-	g := pager{Page: p, src: src, changes: src.Changes(), batch: mostMissing}
+	g := pager{Page: p, src: src, changes: src.Changes(), batch: maxMissing}
 	if fill {
 		g.fill = src.Filler()
 	}
@@ -132,7 +132,7 @@ func (g *pager) expected() int {
 		n = min(n, g.Limit-len(g.items))
 	}
 	if g.MaxBytes > 0 && g.size > 0 {
-		n = min(n, (g.MaxBytes-g.size)/(g.size/g.sized)+mostMissing)
+		n = min(n, (g.MaxBytes-g.size)/(g.size/g.sized)+maxMissing)
 	}
 	return n
 }

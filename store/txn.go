@@ -422,21 +422,21 @@ func (t *txnRun) unchanged(r kv.Range, since uint64) (bool, error) {
 // earliest returns the lowest revision that txn compares any range with, ignoring compacted
 // revisions. The changes after it are read only once, for all comparisons.
 func (t *txnRun) earliest(txn *kv.Txn) uint64 {
-	least := uint64(t.a.st.Revision)
+	lowest := uint64(t.a.st.Revision)
 	for i := range txn.If {
 		c := &txn.If[i]
 		if _, one := c.Range.Single(); !one && c.Target == kv.TargetUnchanged && uint64(c.Number) >= uint64(t.a.st.Compacted) {
-			least = min(least, uint64(c.Number))
+			lowest = min(lowest, uint64(c.Number))
 		}
 	}
 	for _, branch := range [][]kv.Op{txn.Then, txn.Else} {
 		for i := range branch {
 			if branch[i].Txn != nil {
-				least = min(least, t.earliest(branch[i].Txn))
+				lowest = min(lowest, t.earliest(branch[i].Txn))
 			}
 		}
 	}
-	return least
+	return lowest
 }
 
 // changedKeys contains the keys that committed entries have changed after a certain revision, along

@@ -94,7 +94,7 @@ func TestViewsOverGaps(t *testing.T) {
 			for r := range uint64(2) {
 				readers.Go(func() { h.read(t, l.s, rand.New(rand.NewPCG(seed, 3+r)), turns) })
 			}
-			x, mostGaps := l.s.eng.Load().index, 0
+			x, maxGaps := l.s.eng.Load().index, 0
 			for i, ops := range h.entries {
 				turns <- struct{}{}
 				for j, r := range l.apply(ops)[0].Batches[0].Ops {
@@ -107,10 +107,10 @@ func TestViewsOverGaps(t *testing.T) {
 						t.Fatalf("entry %d: history is left, %v", i, err)
 					}
 				}
-				mostGaps = max(mostGaps, x.TestHooks().Stats().Gaps)
+				maxGaps = max(maxGaps, x.TestHooks().Stats().Gaps)
 			}
-			if mostGaps < 3 {
-				t.Errorf("there were at most %d gaps", mostGaps)
+			if maxGaps < 3 {
+				t.Errorf("there were at most %d gaps", maxGaps)
 			}
 		})
 	}

@@ -102,8 +102,8 @@ type Disks interface {
 	// OwnRoom is sent with each request, and the leader passes it to HearOwnRoom.
 	OwnRoom() uint64
 	HearOwnRoom(id string, bytes uint64)
-	// LeastRoom is sent with the leader's answers, and their receiver passes it to HearLeastRoom.
-	LeastRoom() uint64
+	// MinFree is sent with the leader's answers, and their receiver passes it to HearLeastRoom.
+	MinFree() uint64
 	HearLeastRoom(bytes uint64)
 }
 

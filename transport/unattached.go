@@ -41,5 +41,5 @@ func (plainRaft) DiskFull() bool             { return false }
 func (plainRaft) HearDiskFull(string)        {}
 func (plainRaft) OwnRoom() uint64            { return 0 }
 func (plainRaft) HearOwnRoom(string, uint64) {}
-func (plainRaft) LeastRoom() uint64          { return 0 }
+func (plainRaft) MinFree() uint64            { return 0 }
 func (plainRaft) HearLeastRoom(uint64)       {}

@@ -68,10 +68,10 @@ func (e *endless) Read(p []byte) (int, error) {
 
 func TestTxnOfAnySizeIsRefusedCheaply(t *testing.T) {
 	stdin := &endless{text: "set k v\n"}
-	if _, err := (&app{in: stdin}).readTxn(nil, false); !errors.Is(err, kv.ErrTooLarge) || stdin.read > mostInput+1 {
+	if _, err := (&app{in: stdin}).readTxn(nil, false); !errors.Is(err, kv.ErrTooLarge) || stdin.read > maxInput+1 {
 		t.Errorf("an endless input: %v after %d bytes", err, stdin.read)
 	}
-	const many = 3 * mostStatements
+	const many = 3 * maxStatements
 	for _, stdin := range []string{strings.Repeat("get k\n", many), "[" + strings.Repeat(`["get","k"],`, many) + "[]]"} {
 		if _, err := txnOf(stdin); !errors.Is(err, kv.ErrTooLarge) {
 			t.Errorf("%.20q: %v", stdin, err)
@@ -88,8 +88,8 @@ func TestTxnOfAnySizeIsRefusedCheaply(t *testing.T) {
 			t.Errorf("%.20q takes %v allocations", stdin, allocations)
 		}
 	}
-	largest := "# a comment\n\n" + strings.Repeat("get k\n\n", mostStatements)
-	if txn, err := txnOf(largest); err != nil || txn.Size() != mostStatements {
+	largest := "# a comment\n\n" + strings.Repeat("get k\n\n", maxStatements)
+	if txn, err := txnOf(largest); err != nil || txn.Size() != maxStatements {
 		t.Errorf("the largest transaction has %d steps: %v", txn.Size(), err)
 	}
 }

@@ -43,8 +43,8 @@ type lock struct {
 	reported          bool          // RenewLockLease has returned its loss
 	draft, unsaved    draft         // of a site: the order that is being stored, and one that has failed
 
-	hello *tls.ClientHelloInfo // the handshake that has taken the lock, or nil
-	least kv.Revision          // older versions in memory may lack the writes of the previous holder
+	hello       *tls.ClientHelloInfo // the handshake that has taken the lock, or nil
+	minRevision kv.Revision          // older versions in memory may lack the writes of the previous holder
 }
 
 // register returns a new entry for a name. If there is one already, it returns that and false.
@@ -66,7 +66,7 @@ func (s *Storage) settle(ctx context.Context, name string, acquired *concurrency
 	if entry := s.locks.held[name]; acquired != nil {
 		entry.Lock = acquired
 		entry.hello = handshake(ctx)
-		entry.least = s.firstUnder(acquired)
+		entry.minRevision = s.firstUnder(acquired)
 	} else {
 		close(entry.free)
 		delete(s.locks.held, name)
@@ -84,7 +84,7 @@ func (s *Storage) firstUnder(acquired *concurrency.Lock) kv.Revision {
 // has taken, and the holder of a site's lock reads no other site. One that updates ARI reads only
 // metadata there. If the caller may have lost the lock of the file's site, least is that of the
 // lock.
-func (l *locks) cover(ctx context.Context, file string) (held bool, least kv.Revision) {
+func (l *locks) cover(ctx context.Context, file string) (held bool, minRevision kv.Revision) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	hello, site := handshake(ctx), l.ofSite(file)
@@ -96,10 +96,10 @@ func (l *locks) cover(ctx context.Context, file string) (held bool, least kv.Rev
 		case entry.Err() == nil:
 			return true, 0
 		case entry == site:
-			least = entry.least
+			minRevision = entry.minRevision
 		}
 	}
-	return false, least
+	return false, minRevision
 }
 
 // ofSite returns the lock that is held for a file certificates/ISSUER/SITE/..., or nil. The caller
@@ -261,7 +261,7 @@ func (s *Storage) RenewLockLease(ctx context.Context, name string, _ time.Durati
 	unlocked := s.locks.held[name] != entry
 	entry.reported = again == nil
 	if again != nil {
-		entry.Lock, entry.least = again, s.firstUnder(again)
+		entry.Lock, entry.minRevision = again, s.firstUnder(again)
 	}
 	s.locks.mu.Unlock()
 	if again != nil && unlocked {

@@ -82,7 +82,7 @@ func (s *Storage) save(ctx context.Context, name string, order draft) error {
 		if entry := s.locks.ofSite(name); entry != nil {
 			entry.unsaved = order
 			if temporary(err) || ctx.Err() != nil {
-				s.issued.Store(path.Dir(name), &issuedOrder{maps.Clone(order), s.pairUntouched(name, max(entry.least-1, 1))})
+				s.issued.Store(path.Dir(name), &issuedOrder{maps.Clone(order), s.pairUntouched(name, max(entry.minRevision-1, 1))})
 			}
 		}
 	}

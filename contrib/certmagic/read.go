@@ -34,7 +34,7 @@ func (s *Storage) value(ctx context.Context, name string, n need) ([]byte, error
 		if authorityLock(name) != "" && s.completesOldPair(name) { // another caller may have taken a lock since the first file
 			return nil
 		}
-		held, least := s.locks.cover(ctx, name)
+		held, minRevision := s.locks.cover(ctx, name)
 		if held {
 			return s.whileHeld(ctx, name, func(ctx context.Context) error {
 				if err := s.saveIssued(ctx, name); err != nil {
@@ -46,10 +46,10 @@ func (s *Storage) value(ctx context.Context, name string, n need) ([]byte, error
 		if currentOrNothing(name) {
 			return giveUp(s.quorum.attempt(ctx, probePatience, current))
 		}
-		if least == 0 && s.completesOldPair(name) {
+		if minRevision == 0 && s.completesOldPair(name) {
 			return nil
 		}
-		fresh, err := s.refresh(ctx, name, least == 0)
+		fresh, err := s.refresh(ctx, name, minRevision == 0)
 		if n.content && opensPair(name) {
 			s.notePair(name, fresh)
 		}
@@ -57,7 +57,7 @@ func (s *Storage) value(ctx context.Context, name string, n need) ([]byte, error
 			return err
 		}
 		v := s.memory.get(name)
-		outdated := v.rev < least // an old certificate or a miss from before the lock would cause a second order
+		outdated := v.rev < minRevision // an old certificate or a miss from before the lock would cause a second order
 		switch {
 		case outdated && n.content && v.value != nil:
 			return ErrLockLost

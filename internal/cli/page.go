@@ -71,9 +71,9 @@ func (p *Page) Serve(db *replkv.DB, serving func(what, url string)) (stop func()
 // that is still being sent.
 const IdleTimeout = 5 * time.Minute
 
-// mostWebConnections limits each port of ServeHTTP. Callers need no login there, and must not take
+// maxWebConnections limits each port of ServeHTTP. Callers need no login there, and must not take
 // the store's descriptors.
-const mostWebConnections = 128
+const maxWebConnections = 128
 
 // ServeHTTP serves h until stop is called, and passes its URL to serving. If addr is "", it does
 // nothing.
@@ -87,7 +87,7 @@ func ServeHTTP(what, addr string, h http.Handler, serving func(what, url string)
 	}
 	serving(what, "http://"+l.Addr().String())
 	srv := &http.Server{Handler: h, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: IdleTimeout, ConnState: netlimit.HTTPState}
-	go srv.Serve(netlimit.New(l, min(mostWebConnections, netlimit.DefaultLimit()/2)))
+	go srv.Serve(netlimit.New(l, min(maxWebConnections, netlimit.DefaultLimit()/2)))
 	return func() { srv.Close(); l.Close() }, nil
 }
 

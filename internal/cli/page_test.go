@@ -22,7 +22,7 @@ func TestIdleConnectionsMakeRoom(t *testing.T) {
 	}
 	defer stop()
 	var first net.Conn
-	for i := range mostWebConnections + 1 {
+	for i := range maxWebConnections + 1 {
 		conn, err := net.Dial("tcp", addr)
 		if err != nil {
 			t.Fatal(err)

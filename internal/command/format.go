@@ -59,7 +59,7 @@ func (op *Op) Needs() kv.Format {
 	switch {
 	case op.Kind == Admit && op.AsSpare:
 		return max(format, Format3)
-	case (op.Kind == Set || op.Kind == Grant) && op.TTL > MaxLeaseTTL, op.Kind == Txn && LongestTTL(op.Txn) > kv.MaxLeaseTTL:
+	case (op.Kind == Set || op.Kind == Grant) && op.TTL > MaxLeaseTTL, op.Kind == Txn && MaxTTL(op.Txn) > kv.MaxLeaseTTL:
 		return max(format, Format2)
 	}
 	return format

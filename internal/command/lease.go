@@ -96,7 +96,7 @@ func (op *Op) setsTTL() bool {
 	case Set, Add, Recreate:
 		return op.TTL != 0
 	case Txn:
-		return LongestTTL(op.Txn) > 0
+		return MaxTTL(op.Txn) > 0
 	}
 	return false
 }

@@ -25,8 +25,8 @@ func walk(t *kv.Txn, yield func(*kv.Op) bool) bool {
 	return true
 }
 
-// LongestTTL returns the longest TTL in any branch of t.
-func LongestTTL(t *kv.Txn) (ttl time.Duration) {
+// MaxTTL returns the longest TTL in any branch of t.
+func MaxTTL(t *kv.Txn) (ttl time.Duration) {
 	for op := range Steps(t) {
 		if op.Kind != kv.OpTxn {
 			ttl = max(ttl, op.TTL)

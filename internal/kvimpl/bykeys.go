@@ -16,8 +16,8 @@ import (
 // That misses a key that was inserted and deleted again. The Update is serializable all the same,
 // because all that it has read is as it was when it commits.
 
-// mostListed is how many keys the scans of such an Update may find.
-const mostListed = 1000
+// maxListed is how many keys the scans of such an Update may find.
+const maxListed = 1000
 
 // digest sums up what a run has read. It only selects the conditions, so it does no harm if
 // different runs have the same.
@@ -29,7 +29,7 @@ type digest struct {
 func (n *noting) noteScanned(item *kv.Item) {
 	n.read.scanned++
 	n.read.revisions += item.ModRevision
-	if n.reruns > 0 && n.read.scanned <= mostListed {
+	if n.reruns > 0 && n.read.scanned <= maxListed {
 		n.scanned = append(n.scanned, item.Key)
 	}
 }
@@ -37,7 +37,7 @@ func (n *noting) noteScanned(item *kv.Item) {
 // commitRun commits the transaction of a run. before is what the previous one has read.
 func (s Store) commitRun(ctx context.Context, txn kv.Txn, run *noting, before digest) (kv.TxnResult, error) {
 	extended := txn
-	if run.reruns > 0 && run.read == before && before.scanned <= mostListed && slices.ContainsFunc(txn.If, isRangeUnchanged) {
+	if run.reruns > 0 && run.read == before && before.scanned <= maxListed && slices.ContainsFunc(txn.If, isRangeUnchanged) {
 		extended = byKeys(txn, run.scanned)
 	}
 	extended = run.loser.marked(extended)

@@ -21,14 +21,14 @@ import (
 const (
 	// courtesy limits how long a member waits for the next of the others to commit, in an idle local network.
 	courtesy = 50 * time.Millisecond
-	// mostCourtesies limits for how long it goes on waiting while they compete with each other.
-	mostCourtesies = 8
+	// maxCourtesies limits for how long it goes on waiting while they compete with each other.
+	maxCourtesies = 8
 	// leaderStreak is how often the leader commits before it waits for the others, if more of its callers
 	// are waiting. Its next commit takes one round trip, but that of another member takes two or three,
 	// during which the key is idle.
 	leaderStreak = 8
-	// longestStreak ends it sooner if commits are slow, because the callers on the others have deadlines.
-	longestStreak = 200 * time.Millisecond
+	// maxStreak ends it sooner if commits are slow, because the callers on the others have deadlines.
+	maxStreak = 200 * time.Millisecond
 )
 
 // These stand for remote clients, in place of a member's ID.
@@ -80,12 +80,12 @@ func (t *turn) applied(succeeded bool, member string, own bool, courtesy func(me
 			t.owed, t.beaten = make(chan struct{}), map[string]bool{}
 		}
 		if t.streak == 0 {
-			t.streakEnds = now.Add(longestStreak)
+			t.streakEnds = now.Add(maxStreak)
 		}
 		t.beaten[member] = true
 		t.waitFor(member, now.Add(courtesy(member)))
 	case t.beaten[member] && now.Before(t.until) && !t.clientWon: // it has lost to a third member, which waits for it too
-		if wait := courtesy(member); now.Sub(t.ownWon) < mostCourtesies*wait {
+		if wait := courtesy(member); now.Sub(t.ownWon) < maxCourtesies*wait {
 			t.waitFor(member, now.Add(wait))
 		}
 	}

@@ -197,7 +197,7 @@ type noting struct {
 	loser   *loser // may be nil
 	setup   kv.Txn // see AddSetup
 	read    digest
-	scanned []string // the first mostListed keys that the scans of a rerun have found
+	scanned []string // the first maxListed keys that the scans of a rerun have found
 }
 
 func (n *noting) note(err error) error {

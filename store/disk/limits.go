@@ -33,12 +33,12 @@ func Limits(fs FS, dir string) (bytes, inodes Limit) {
 		all = append(all, l.Limits(dir)...)
 	}
 	for _, l := range all {
-		least := &bytes
+		lowest := &bytes
 		if l.Resource == Inodes || l.Resource == QuotaInodes {
-			least = &inodes
+			lowest = &inodes
 		}
-		if l.Total > 0 && (least.Total == 0 || l.Free < least.Free) { // many FUSE file systems report zeros
-			*least = l
+		if l.Total > 0 && (lowest.Total == 0 || l.Free < lowest.Free) { // many FUSE file systems report zeros
+			*lowest = l
 		}
 	}
 	return bytes, inodes

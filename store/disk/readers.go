@@ -14,13 +14,13 @@ import (
 // limit is fixed for each engine, and for Pebble to open a table again costs several reads. So
 // Pebble keeps its readers, and only their descriptors are closed.
 
-// mostReaders caps the descriptors under a high limit. More would save little: one open and one
+// maxReaders caps the descriptors under a high limit. More would save little: one open and one
 // close for a read.
-const mostReaders = 8192
+const maxReaders = 8192
 
 // readerLimit leaves three quarters of the process's descriptors to the application and the
 // network.
-func readerLimit() int { return min(rlimit.OpenFiles()/4, mostReaders) }
+func readerLimit() int { return min(rlimit.OpenFiles()/4, maxReaders) }
 
 // readerPool closes the files that have been idle for longest.
 type readerPool struct {

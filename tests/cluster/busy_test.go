@@ -20,9 +20,9 @@ import (
 	"github.com/replkv/replkv/store/disk/faultfs"
 )
 
-// longestLatency is the wait for a processor up to which docs/sizing.md says that the defaults
+// maxLatency is the wait for a processor up to which docs/sizing.md says that the defaults
 // hold.
-const longestLatency = 500 * time.Millisecond
+const maxLatency = 500 * time.Millisecond
 
 // guests is the README's cluster, in applications that can be busy.
 type guests struct {
@@ -115,8 +115,8 @@ func (c *guests) serves(t *testing.T, begin func()) {
 
 func TestPeakOnAllMembers(t *testing.T) {
 	withGuests(t, func(t *testing.T, c *guests) {
-		c.serves(t, func() { c.busy(longestLatency, 0, 1, 2) })
-		if wait := c.DB(0).Status().ProcessorWait; wait != longestLatency {
+		c.serves(t, func() { c.busy(maxLatency, 0, 1, 2) })
+		if wait := c.DB(0).Status().ProcessorWait; wait != maxLatency {
 			t.Errorf("Status says %v", wait)
 		}
 	})
@@ -165,7 +165,7 @@ func TestSilentLeaderIsReplacedInAPeak(t *testing.T) {
 
 func TestAllowanceEndsWithThePeak(t *testing.T) {
 	withGuests(t, func(t *testing.T, c *guests) {
-		c.busy(longestLatency, 0, 1, 2)
+		c.busy(maxLatency, 0, 1, 2)
 		time.Sleep(5 * time.Second)
 		c.busy(0, 0, 1, 2)
 		time.Sleep(10 * time.Second)
@@ -217,7 +217,7 @@ func TestBusyLeaderThatHearsNothing(t *testing.T) {
 func TestSuccessorLastsInAPeak(t *testing.T) {
 	withGuests(t, func(t *testing.T, c *guests) {
 		leader, term := c.Leader(), c.DB(0).Status().Term
-		c.busy(longestLatency, 0, 1, 2)
+		c.busy(maxLatency, 0, 1, 2)
 		time.Sleep(5 * time.Second)
 		c.in.Crash(leader)
 		c.replaces(leader, 40*time.Second)

@@ -81,14 +81,14 @@ func TestBacklogDelaysNoOtherLease(t *testing.T) {
 func TestExpiryKeepsUpWithWriters(t *testing.T) {
 	sweep.Heavy(t)
 	withExpiringStore(t, func(t *testing.T, s *expiringStore) {
-		const writers, keys, ttl, mostDelay = 20, 128, time.Second, 2 * time.Second
+		const writers, keys, ttl, maxDelay = 20, 128, time.Second, 2 * time.Second
 		db := s.DB(0)
 		s.commitsTake(100 * time.Millisecond)
 		end := time.Now().Add(10 * ttl)
 		var wg sync.WaitGroup
 		for writer := range writers {
 			wg.Go(func() {
-				for n := 0; time.Now().Before(end.Add(ttl + mostDelay)); n++ {
+				for n := 0; time.Now().Before(end.Add(ttl + maxDelay)); n++ {
 					prefix := fmt.Sprint(writer, "/", n, "/")
 					var txn replkv.Txn
 					for i := range keys {
@@ -104,7 +104,7 @@ func TestExpiryKeepsUpWithWriters(t *testing.T) {
 						continue
 					}
 					wg.Go(func() {
-						time.Sleep(ttl + mostDelay)
+						time.Sleep(ttl + maxDelay)
 						if left, err := db.Count(t.Context(), replkv.Prefix(prefix), replkv.Local()); left > 0 || err != nil {
 							t.Errorf("%d keys of %s are late: %v", left, prefix, err)
 						}

@@ -45,12 +45,12 @@ func TestEveryStepLimitsItsValue(t *testing.T) {
 		db, large := replkvtest.Open(t), bytes.Repeat([]byte("1"), 1<<20)
 		for kind := range kv.OpKind(255) {
 			if row := opkind.OfStep(kind); row.Puts == opkind.Value {
-				for range write.MostValueBytes/len(large) + 1 {
+				for range write.MaxValueBytes/len(large) + 1 {
 					if _, err := db.Txn(t.Context(), kv.Txn{Then: []kv.Op{{Kind: kind, Range: kv.Key(row.Name), Value: large}}}); err != nil && !errors.Is(err, kv.ErrTooLarge) {
 						t.Fatal(err)
 					}
 				}
-				if item, err := db.Get(t.Context(), row.Name); err != nil || len(item.Value) > write.MostValueBytes {
+				if item, err := db.Get(t.Context(), row.Name); err != nil || len(item.Value) > write.MaxValueBytes {
 					t.Errorf("%s has made a value of %d bytes, so it needs a limit in store/txn.go: %v", row.Name, len(item.Value), err)
 				}
 			}

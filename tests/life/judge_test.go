@@ -9,19 +9,19 @@ import (
 )
 
 const (
-	// mostLogBytes is the bound of docs/internals/storage.md: the defaults of SnapshotLogBytes and
+	// maxLogBytes is the bound of docs/internals/storage.md: the defaults of SnapshotLogBytes and
 	// TrailingLogBytes, and the files that are kept for reuse.
-	mostLogBytes = (64 + 16 + 64) << 20
+	maxLogBytes = (64 + 16 + 64) << 20
 	// stateAllowance is what a state may take beyond twice its live data.
 	stateAllowance = 16e6
-	// mostFilesSoon bounds the files of a short life.
-	mostFilesSoon = 100
+	// maxFilesSoon bounds the files of a short life.
+	maxFilesSoon = 100
 )
 
-// mostArchiveAge returns how old an object may be. An archive keeps the newest base that is older
+// maxArchiveAge returns how old an object may be. An archive keeps the newest base that is older
 // than the retention. It writes a base after half of the retention, and deletes after a quarter of
 // it.
-func mostArchiveAge(retention time.Duration) time.Duration {
+func maxArchiveAge(retention time.Duration) time.Duration {
 	const maxLoss = 5 * time.Second // the default, within which the uploader notices that either is due
 	return retention + min(retention/2, 24*time.Hour) + min(retention/4, time.Hour) + maxLoss
 }
@@ -52,8 +52,8 @@ func judge(r record) (problems []string) {
 		// The number of files rises with each flush and falls with each merge. A short life sees
 		// one such cycle at most.
 		for _, f := range []figure{openFilesFigure, filesFigure} {
-			if last := r.values(f, 5); len(last) > 0 && median(last) > mostFilesSoon {
-				fail("%s: there are %v, but the bound of a short life is %d", f.name, median(last), mostFilesSoon)
+			if last := r.values(f, 5); len(last) > 0 && median(last) > maxFilesSoon {
+				fail("%s: there are %v, but the bound of a short life is %d", f.name, median(last), maxFilesSoon)
 			}
 		}
 	}
@@ -62,10 +62,10 @@ func judge(r record) (problems []string) {
 	for _, s := range r.samples {
 		log, age = max(log, s.log), max(age, s.archiveAge)
 	}
-	if log > mostLogBytes {
-		fail("log: it reached %d bytes, but its bound is %d", log, mostLogBytes)
+	if log > maxLogBytes {
+		fail("log: it reached %d bytes, but its bound is %d", log, maxLogBytes)
 	}
-	if age > mostArchiveAge(r.retention) {
+	if age > maxArchiveAge(r.retention) {
 		fail("archive: it kept an object for %v, with a retention of %v", age, r.retention)
 	}
 	if r.rested != nil && r.rested.state > 2*r.rested.live+stateAllowance {
@@ -89,7 +89,7 @@ func TestJudge(t *testing.T) {
 		want   string // the beginning of the only problem
 	}{
 		{"at every bound", from(20, func(s *sample) {
-			*s = sample{cpu: 200, heap: 150, goroutines: 150, openFiles: 150, files: 150, log: mostLogBytes, archiveAge: 7 * time.Hour}
+			*s = sample{cpu: 200, heap: 150, goroutines: 150, openFiles: 150, files: 150, log: maxLogBytes, archiveAge: 7 * time.Hour}
 		}), ""},
 		{"warm-up", func(r *record) { clear(r.samples[:5]) }, ""},
 		{"spikes", from(23, func(s *sample) { s.heap = 1000 }), ""},
@@ -106,13 +106,13 @@ func TestJudge(t *testing.T) {
 		}, "allocated"},
 		{"files in the short form", func(r *record) {
 			r.timed = false
-			from(0, func(s *sample) { s.files = mostFilesSoon + 1 })(r)
+			from(0, func(s *sample) { s.files = maxFilesSoon + 1 })(r)
 		}, "files"},
 		{"bursts in the short form", func(r *record) {
 			r.timed = false
 			from(21, func(s *sample) { s.allocated = 1000 })(r)
 		}, ""},
-		{"log", func(r *record) { r.samples[0].log = mostLogBytes + 1 }, "log"},
+		{"log", func(r *record) { r.samples[0].log = maxLogBytes + 1 }, "log"},
 		{"archive", func(r *record) { r.samples[12].archiveAge = 7*time.Hour + time.Minute }, "archive"},
 		{"state", func(r *record) { r.rested.state++ }, "state"},
 	} {

@@ -96,7 +96,7 @@ func crashes(w *world) (func(int), func()) {
 
 // failovers has a heartbeat. Once a day, thousands of slow watchers resume slightly behind.
 func failovers(w *world) (func(int), func()) {
-	const watchers, behind, mostHeap = 2000, 120, 50 << 20
+	const watchers, behind, maxHeap = 2000, 120, 50 << 20
 	key := numbered("service")
 	return func(i int) {
 		if w.set("heartbeat", 16); i%(24*60) != 5 {
@@ -117,7 +117,7 @@ func failovers(w *world) (func(int), func()) {
 			})
 		}
 		synctest.Wait()
-		if grown := liveHeap() - before; grown > mostHeap {
+		if grown := liveHeap() - before; grown > maxHeap {
 			w.t.Errorf("%d watchers that resume take %d bytes", watchers, grown)
 		}
 		cancel()

@@ -22,9 +22,9 @@ import (
 const (
 	processors     = 2
 	busyGoroutines = 32
-	// leastLatency is the mean wait for a processor that proves the peak. The usual wait is about
+	// minLatency is the mean wait for a processor that proves the peak. The usual wait is about
 	// 300 ms.
-	leastLatency = 50 * time.Millisecond
+	minLatency = 50 * time.Millisecond
 )
 
 func TestMain(m *testing.M) {
@@ -70,7 +70,7 @@ func runMember(cfg replkv.Config, probes string) error {
 		case "finish":
 			all.finish(ctx)
 			latency := meanLatency()
-			if out.note("a goroutine waits %v for a processor", latency); latency < leastLatency {
+			if out.note("a goroutine waits %v for a processor", latency); latency < minLatency {
 				out.violation("the processors are not busy")
 			}
 		case "status":

@@ -36,7 +36,7 @@ func (a ailment) briefly(weight int) harm {
 			return ""
 		}
 		what, cure := a.begin(n, i)
-		n.later(2*longestCut, "cures "+n.c.Members[i].ID+": "+a.name, cure)
+		n.later(2*maxCut, "cures "+n.c.Members[i].ID+": "+a.name, cure)
 		return n.name(i) + ", " + what
 	}}
 }

@@ -23,7 +23,7 @@ const (
 
 const (
 	shutdownLimit = 25 * time.Second // as in "replkv serve" and in the recipe
-	longestCrash  = 8 * time.Second  // a container that crashes does so within this time
+	maxCrash      = 8 * time.Second  // a container that crashes does so within this time
 )
 
 // container is one run of a pod's program.
@@ -55,7 +55,7 @@ func (o *orchestrator) start(p *pod) {
 		o.r.fail("%s does not start: %v", p.member.ID, err)
 		return
 	}
-	c := &container{db: p.member.DB(), crashes: time.Now().Add(o.within(longestCrash))}
+	c := &container{db: p.member.DB(), crashes: time.Now().Add(o.within(maxCrash))}
 	c.ctx, c.end = context.WithCancel(context.Background())
 	p.container, p.started = c, true
 	first := o.within(o.set.Readiness.Period)

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-const longestCut = 6 * time.Second
+const maxCut = 6 * time.Second
 
-func (n *nemesis) healLater() { n.later(longestCut, "heals the network", n.healNetwork) }
+func (n *nemesis) healLater() { n.later(maxCut, "heals the network", n.healNetwork) }
 
 // partition splits the cluster into two parts.
 func (n *nemesis) partition() string {
@@ -94,7 +94,7 @@ func (n *nemesis) delay() string {
 		n.path(i, j, time.Duration(n.rng.Int64N(int64(most/2))), time.Duration(1+n.rng.Int64N(int64(most))))
 		n.path(j, i, time.Duration(n.rng.Int64N(int64(most/2))), time.Duration(1+n.rng.Int64N(int64(most))))
 	}
-	n.later(longestCut, "the network is fast again", n.network)
+	n.later(maxCut, "the network is fast again", n.network)
 	return n.name(i)
 }
 
@@ -115,6 +115,6 @@ func (n *nemesis) narrow() string {
 		}
 	}
 	set(rate)
-	n.later(longestCut, "the bandwidth of "+n.c.Members[i].ID+" is no longer limited", func() { set(0) })
+	n.later(maxCut, "the bandwidth of "+n.c.Members[i].ID+" is no longer limited", func() { set(0) })
 	return fmt.Sprintf("%s, %d bytes/s", n.name(i), rate)
 }

@@ -163,10 +163,10 @@ func (o *operator) relist(addr string, d time.Duration) {
 // scaleUp starts too few replicas for a cluster of their own, which wrong answers to look-ups could
 // otherwise cause.
 func (o *operator) scaleUp() string {
-	if o.unsettled(false) != "" || o.c.In() >= mostReplicas {
+	if o.unsettled(false) != "" || o.c.In() >= maxReplicas {
 		return ""
 	}
-	for range 1 + o.rng.IntN(min(o.voters-1, mostReplicas-o.c.In())) {
+	for range 1 + o.rng.IntN(min(o.voters-1, maxReplicas-o.c.In())) {
 		o.deploy()
 	}
 	return fmt.Sprintf("scales up to %d", o.c.In())
@@ -193,7 +193,7 @@ func (o *operator) scaleDown() string {
 // replace is a step of a rollout. It does not always wait for the new replica.
 func (o *operator) replace() string {
 	i, ok := o.dispensable()
-	if !ok || o.c.In() >= mostReplicas {
+	if !ok || o.c.In() >= maxReplicas {
 		return ""
 	}
 	j := o.deploy()

@@ -28,7 +28,7 @@ func (n *nemesis) slowDisk() string {
 		return ""
 	}
 	d := time.Duration(1 + n.rng.Int64N(int64(n.r.plan.election)))
-	n.later(longestCut, "the disk of "+n.c.Members[i].ID+" is fast again", n.slowed(i, faultfs.Slow(d, slowable)))
+	n.later(maxCut, "the disk of "+n.c.Members[i].ID+" is fast again", n.slowed(i, faultfs.Slow(d, slowable)))
 	return fmt.Sprintf("%s, %v for a sync", n.name(i), d)
 }
 
@@ -65,7 +65,7 @@ func (n *nemesis) failingDisk() string {
 	}
 	n.members[i].failing, n.stranded = cause, true
 	n.members[i].disk.SetFault(faultfs.Fail(cause, fails))
-	n.later(longestCut, "repairs the disk of "+n.c.Members[i].ID, func() { n.repair(i) })
+	n.later(maxCut, "repairs the disk of "+n.c.Members[i].ID, func() { n.repair(i) })
 	return fmt.Sprintf("%s, %v in %q", n.name(i), cause, part)
 }
 
@@ -128,7 +128,7 @@ func (n *nemesis) flipNow(i int, has uint64, tries int) {
 	n.r.count(countFlips)
 	n.open(i)
 	if !m.Down {
-		n.later(2*longestCut, "", func() {
+		n.later(2*maxCut, "", func() {
 			if n.c.DB(i).Err() == nil {
 				n.r.count(countHarmless)
 			}

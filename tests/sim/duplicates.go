@@ -204,6 +204,6 @@ func (n *nemesis) duplicate() string {
 	percent := 10 + n.rng.IntN(90)
 	most := pick[time.Duration](n.rng, 50*time.Millisecond, time.Second, latest)
 	n.duplicates.set(percent, most)
-	n.later(longestCut, "requests are no longer duplicated", func() { n.duplicates.set(0, 0) })
+	n.later(maxCut, "requests are no longer duplicated", func() { n.duplicates.set(0, 0) })
 	return fmt.Sprintf("%d%% of requests, up to %v later", percent, most)
 }

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// longestLag is how long a follower may stay isolated, in seconds.
-const longestLag = 20
+// maxLag is how long a follower may stay isolated, in seconds.
+const maxLag = 20
 
 // lag isolates a follower until the entries that it needs are gone from the leader's log. The
 // leader must then send a snapshot, which replaces the follower's state. The follower remains
@@ -18,7 +18,7 @@ func (n *nemesis) lag() string {
 	}
 	n.lags = i
 	n.cutLagging()
-	n.lagging(i, longestLag)
+	n.lagging(i, maxLag)
 	return n.name(i)
 }
 

@@ -10,7 +10,7 @@ import (
 
 const (
 	waitsPerPath = 2 // one in the sender, and one in the receiver
-	longestPeak  = 12 * time.Second
+	maxPeak      = 12 * time.Second
 	lastingPeak  = 24 // in election timeouts
 )
 
@@ -74,7 +74,7 @@ func (l *lateness) schedule() {
 }
 
 func (l *lateness) later(do func()) {
-	l.n.pending = append(l.n.pending, undo{time.Now().Add(l.between(2*time.Second, longestPeak)), "", do})
+	l.n.pending = append(l.n.pending, undo{time.Now().Add(l.between(2*time.Second, maxPeak)), "", do})
 }
 
 // end ends the current peak, and prevents those that are planned.

@@ -227,9 +227,9 @@ func (o *operator) work() error {
 }
 
 // act does one of the deeds now and then. A deed returns "" if it is not possible at the moment.
-func (o *operator) act(end time.Time, longestRest time.Duration, deeds []func() string) {
+func (o *operator) act(end time.Time, maxRest time.Duration, deeds []func() string) {
 	for time.Now().Before(end) {
-		o.wait(o.within(longestRest))
+		o.wait(o.within(maxRest))
 		for range 3 {
 			if what := pick(o.rng, deeds...)(); what != "" {
 				o.note("%s", what)
@@ -368,12 +368,12 @@ func (o *operator) publish() {
 	}
 }
 
-// mostReplicas is the largest number of replicas that run at once.
-const mostReplicas = 8
+// maxReplicas is the largest number of replicas that run at once.
+const maxReplicas = 8
 
 // Len implements workload.Cluster. Each of its members stands for one of the replicas that run at
 // the moment.
-func (o *operator) Len() int { return mostReplicas }
+func (o *operator) Len() int { return maxReplicas }
 
 // Member implements workload.Cluster.
 func (o *operator) Member(i int) (concurrency.Store, string) {

@@ -37,7 +37,7 @@ func (s *service) endpoints() []int {
 	return s.ready
 }
 
-func (s *service) Len() int { return mostReplicas }
+func (s *service) Len() int { return maxReplicas }
 
 func (s *service) Member(i int) (concurrency.Store, string) {
 	ready := s.endpoints()

@@ -54,7 +54,7 @@ func (s stalled) status() int {
 }
 
 // These are the limits of a member in 128 MiB, which has room for four values of this size.
-const budget, mostWaiting, mostConnections, largeBytes = 64 << 20, 96, 256, 1_000_000
+const budget, maxWaiting, maxConnections, largeBytes = 64 << 20, 96, 256, 1_000_000
 
 var (
 	large   = strings.Repeat("v", largeBytes)
@@ -153,7 +153,7 @@ func TestSlowClientsKeepTheirRoom(t *testing.T) {
 		}
 		c.stall(writing) // a new client may try the lane for fast ones, and then does not wait
 		first := c.stall(writing)
-		for range mostWaiting {
+		for range maxWaiting {
 			c.stall(writing)
 		}
 		began := time.Now()
@@ -241,7 +241,7 @@ func TestConnectionsAreLimited(t *testing.T) {
 						open++
 					}
 				}
-				if want := min(grpcLimit*3/4, mostConnections); open != want {
+				if want := min(grpcLimit*3/4, maxConnections); open != want {
 					c.t.Errorf("%d connections are open, want %d", open, want)
 				}
 			})

@@ -39,8 +39,8 @@ const (
 	callTime = time.Second
 	// peerPatience is how long another member may take for its handshake. Members allow a slow link this long.
 	peerPatience = time.Minute
-	// mostScrapers limits the connections to --listen-metrics-urls.
-	mostScrapers = 128
+	// maxScrapers limits the connections to --listen-metrics-urls.
+	maxScrapers = 128
 	// usersKey is where package etcd keeps the hashes of passwords, and the secret that signs tokens.
 	usersKey = "\x00"
 )
@@ -212,11 +212,11 @@ func (n *node) serveClients(ctx context.Context) error {
 	n.onClose(func() { closeGateway() })
 
 	limited := netlimit.New(n.clients.start(), 0)
-	limited.MostUnread, limited.Burst = max(limited.MostUnread, memory()/4), max(limited.Burst, memory()/8) // etcd has no limits
+	limited.MaxUnread, limited.Burst = max(limited.MaxUnread, memory()/4), max(limited.Burst, memory()/8) // etcd has no limits
 	grpcSide, webSide := split(limited, n.clientTLS, stopTime, n.failedHandshake)
 	go func() { n.served <- n.server.Serve(grpcSide) }()
 	n.clientWeb = n.serveWeb(webSide, n.web.handler(monitoring, gw))
-	_, scrapeSide := split(replkv.LimitListener(n.scrapes.start(), mostScrapers), n.clientTLS, stopTime, n.failedHandshake)
+	_, scrapeSide := split(replkv.LimitListener(n.scrapes.start(), maxScrapers), n.clientTLS, stopTime, n.failedHandshake)
 	n.serveWeb(scrapeSide, monitoring)
 	return nil
 }

@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	// mostPartBytes limits each part of an entry in JSON. With mostFormer, it keeps a table below
+	// maxPartBytes limits each part of an entry in JSON. With maxFormer, it keeps a table below
 	// gRPC's limit of 4 MiB for a message.
-	mostPartBytes = 8 << 10
-	// mostVersion is far above any number of changes, and keeps table.next from overflowing.
-	mostVersion = 1 << 62
+	maxPartBytes = 8 << 10
+	// maxVersion is far above any number of changes, and keeps table.next from overflowing.
+	maxVersion = 1 << 62
 )
 
 // check returns an error if a table from a file or from another member has an entry that no member
@@ -29,7 +29,7 @@ func (t table) check() error {
 }
 
 func (e entry) check() error {
-	if e.version() > mostVersion {
+	if e.version() > maxVersion {
 		return fmt.Errorf("the version %d is too high", e.version())
 	}
 	if e.Peer.Version > 0 && len(e.Peer.URLs) == 0 {
@@ -42,8 +42,8 @@ func (e entry) check() error {
 // CheckSize returns an error if a member's peer URLs, or its name and client URLs, are too long for
 // the roster.
 func CheckSize(texts ...string) error {
-	if b, _ := json.Marshal(texts); len(b) > mostPartBytes {
-		return fmt.Errorf("%d bytes are more than the limit of %d", len(b), mostPartBytes)
+	if b, _ := json.Marshal(texts); len(b) > maxPartBytes {
+		return fmt.Errorf("%d bytes are more than the limit of %d", len(b), maxPartBytes)
 	}
 	return nil
 }

@@ -24,7 +24,7 @@ var (
 )
 
 // The limits on a member's peer URLs keep the roster far below the size of a message.
-const mostURLs, mostURLBytes = 16, 300
+const maxURLs, maxURLBytes = 16, 300
 
 // Number returns a member's number in etcd's API. If the ID consists of 16 hexadecimal digits, the
 // number is their value.
@@ -80,12 +80,12 @@ func (r *Roster) AwaitsVote() bool {
 // shell, so each must consist of nothing but a scheme and an address.
 func (r *Roster) parse(texts []string) (endpoint.List, error) {
 	urls, err := endpoint.ParseList(texts)
-	if err != nil || len(urls) == 0 || len(urls) > mostURLs {
+	if err != nil || len(urls) == 0 || len(urls) > maxURLs {
 		return nil, ErrBadURLs
 	}
 	for _, u := range urls {
 		bare := u.Text == u.Scheme()+"://"+u.Target || (u.Unix && u.Text == u.Scheme()+":"+u.Target)
-		if !bare || len(u.Text) > mostURLBytes || peerlist.CheckNewAddr(u.Addr(), u.Unix) != nil || r.cfg.Check(u) != nil {
+		if !bare || len(u.Text) > maxURLBytes || peerlist.CheckNewAddr(u.Addr(), u.Unix) != nil || r.cfg.Check(u) != nil {
 			return nil, ErrBadURLs
 		}
 	}

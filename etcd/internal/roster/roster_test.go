@@ -37,13 +37,13 @@ func TestMergeInAnyOrder(t *testing.T) {
 
 func TestPruneKeepsMembersAndTheNewest(t *testing.T) {
 	all := table{}
-	for i := range mostFormer + 2 {
+	for i := range maxFormer + 2 {
 		all[fmt.Sprint(i)] = entry{Peer: peerPart{Version: all.next()}}
 	}
 	all.prune([]replkv.Member{{ID: "0"}})
-	if len(all) != mostFormer+1 || all["0"].version() != 1 || all["1"].version() != 0 {
+	if len(all) != maxFormer+1 || all["0"].version() != 1 || all["1"].version() != 0 {
 		t.Errorf("pruned table = %v, want %d entries, with member 0 at version 1 and without former member 1",
-			all, mostFormer+1)
+			all, maxFormer+1)
 	}
 }
 

@@ -86,15 +86,15 @@ func (t table) next() (version uint64) {
 	return version + 1
 }
 
-// mostFormer limits the entries of IDs that are not members. Some must stay, because an entry is
+// maxFormer limits the entries of IDs that are not members. Some must stay, because an entry is
 // written before its member is added.
-const mostFormer = 100
+const maxFormer = 100
 
 // prune deletes the oldest entries of IDs that are not members.
 func (t table) prune(members []replkv.Member) {
 	former := slices.DeleteFunc(slices.Sorted(maps.Keys(t)), func(id string) bool { return isMember(members, id) })
 	slices.SortStableFunc(former, func(a, b string) int { return cmp.Compare(t[b].version(), t[a].version()) })
-	for _, id := range former[min(len(former), mostFormer):] {
+	for _, id := range former[min(len(former), maxFormer):] {
 		delete(t, id)
 	}
 }

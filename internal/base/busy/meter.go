@@ -18,21 +18,21 @@ const requestWaits = 8
 const VoteTrips = 2
 
 // allowance returns how much longer than usual to wait for a peer that is as busy as this process.
-func allowance(latency, most time.Duration) time.Duration {
+func allowance(latency, limit time.Duration) time.Duration {
 	if latency < longLatency {
 		return 0
 	}
-	return min(requestWaits*latency, most)
+	return min(requestWaits*latency, limit)
 }
 
 // MeasureAllowance is like Meter.Allowance, for a caller that rarely needs it. It takes one sample.
-func MeasureAllowance(most time.Duration) time.Duration { return allowance(process.measure(), most) }
+func MeasureAllowance(limit time.Duration) time.Duration { return allowance(process.measure(), limit) }
 
 // Meter knows a member's recent scheduling latencies. A nil Meter allows nothing. It is safe for
 // concurrent use.
 type Meter struct {
-	most, memory time.Duration
-	measure      func() time.Duration
+	limit, memory time.Duration
+	measure       func() time.Duration
 
 	sampling atomic.Pointer[time.Time] // when the sample in progress is or was due, or nil
 
@@ -47,8 +47,8 @@ type sample struct {
 
 // NewMeter returns a Meter that allows at most most, and forgets a sample after memory. measure
 // replaces the real measurement unless it is nil.
-func NewMeter(most, memory time.Duration, measure func() time.Duration) *Meter {
-	return &Meter{most: most, memory: memory, measure: measure}
+func NewMeter(limit, memory time.Duration, measure func() time.Duration) *Meter {
+	return &Meter{limit: limit, memory: memory, measure: measure}
 }
 
 // Sample pauses, and then measures the latency once. It returns that, or by how much the pause was
@@ -106,7 +106,7 @@ func (m *Meter) Allowance() time.Duration {
 	if m == nil {
 		return 0
 	}
-	return allowance(m.Latency(), m.most)
+	return allowance(m.Latency(), m.limit)
 }
 
 // Allow adds the allowance to the time that a peer has for an answer. It is not for a limit that a
@@ -134,7 +134,7 @@ func (m *Meter) WithTimeout(ctx context.Context, timeout time.Duration, trips in
 			wait.Pause(ctx, nil, min(left, timeout))
 		}
 	})
-	return endsBy{ctx, end.Add(time.Duration(trips) * m.most)}, func() { timer.Stop(); cancel(nil) }
+	return endsBy{ctx, end.Add(time.Duration(trips) * m.limit)}, func() { timer.Stop(); cancel(nil) }
 }
 
 // endsBy reports a deadline for a context that will be canceled by then.

@@ -19,7 +19,7 @@ const (
 	// logEvery is the least time between two warnings about the same work.
 	logEvery = time.Minute
 	// A pause before a retry is as long as the work has been failing, within these limits.
-	shortestPause, longestPause = time.Second, time.Minute
+	minPause, maxPause = time.Second, time.Minute
 	// forgetAfter ends a failure of work that is no longer attempted.
 	forgetAfter = 15 * time.Minute
 )
@@ -51,7 +51,7 @@ type work struct {
 func (w *work) fails() bool { return w != nil && w.Err != nil && time.Since(w.latest) < forgetAfter }
 
 func (w *work) retryAt() time.Time {
-	return w.latest.Add(min(max(w.latest.Sub(w.Since), shortestPause), longestPause))
+	return w.latest.Add(min(max(w.latest.Sub(w.Since), minPause), maxPause))
 }
 
 // NewBoard returns a Board that logs to log.

@@ -27,8 +27,8 @@ const (
 	// allowed beyond the base. MaxBytes keeps them below MaxExtra.
 	largeFlight = MaxBytes / MaxExtra
 	largeFactor = 3
-	// leastWork keeps the window at its base in a local network, however fast the disks are.
-	leastWork = time.Millisecond
+	// minWork keeps the window at its base in a local network, however fast the disks are.
+	minWork = time.Millisecond
 )
 
 // Window counts what is in flight. It allows Base flights without a network, and more the longer
@@ -146,7 +146,7 @@ func (w *Window) End(f Flight, network time.Duration) {
 	// network/work flights would just keep the workers busy. Twice as many make up for uneven
 	// arrivals.
 	network = min(network, w.latency)
-	w.extra = int(min(2*network/max(w.latency-network, leastWork), MaxExtra))
+	w.extra = int(min(2*network/max(w.latency-network, minWork), MaxExtra))
 }
 
 // recent returns about how many bytes have arrived within the last latency.

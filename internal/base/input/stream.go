@@ -39,13 +39,13 @@ func resolvesTo(path string, file os.FileInfo) bool {
 	return err == nil && os.SameFile(info, file)
 }
 
-// mostLinks ends the search in a loop of links.
-const mostLinks = 40
+// maxLinks ends the search in a loop of links.
+const maxLinks = 40
 
 // isDescriptor reports whether path is an entry of /dev/fd, or a link to one.
 func isDescriptor(path string) bool {
 	descriptors, err := os.Stat("/dev/fd")
-	for i := 0; i < mostLinks && err == nil; i++ {
+	for i := 0; i < maxLinks && err == nil; i++ {
 		dir, _ := filepath.Split(path) // Dir and Join would remove ".." without regard to links
 		if resolvesTo(dir+".", descriptors) {
 			return true

@@ -9,13 +9,13 @@ import (
 // Backoff is a pause that doubles from First up to Most. Each is up to a quarter shorter, so that
 // callers that have failed together do not return together.
 type Backoff struct {
-	First, Most time.Duration
-	last        time.Duration
+	First, Max time.Duration
+	last       time.Duration
 }
 
 // Pause waits for the next pause, or until ctx is done.
 func (b *Backoff) Pause(ctx context.Context) error {
-	b.last = min(max(2*b.last, b.First), b.Most)
+	b.last = min(max(2*b.last, b.First), b.Max)
 	return Pause(ctx, nil, b.last-rand.N(b.last/4+1))
 }
 

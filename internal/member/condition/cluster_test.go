@@ -218,14 +218,14 @@ func replace(self, source *member) error {
 	return nil
 }
 
-// mostRounds is how often each member may act before nothing changes any more.
-const mostRounds = 12
+// maxRounds is how often each member may act before nothing changes any more.
+const maxRounds = 12
 
 // run lets the members act in an order, until nothing changes. The members scrub only when no step
 // is left, unless scrubFirst is true.
 func (c *cluster) run(order []int, scrubFirst bool) error {
 	c.elect()
-	for round, scrub := 0, scrubFirst; round < mostRounds; round++ {
+	for round, scrub := 0, scrubFirst; round < maxRounds; round++ {
 		before := c.changes
 		for _, i := range order {
 			var err error

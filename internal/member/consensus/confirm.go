@@ -137,9 +137,9 @@ func (c *confirmer) unconfirmed() (voters []raft.Server, index, term uint64, err
 
 // begin starts a round and asks the other voters.
 func (c *confirmer) begin(voters []raft.Server) uint64 {
-	most := 1
+	maxCount := 1
 	if c.node.roundGap() > 0 {
-		most = roundsInFlight
+		maxCount = roundsInFlight
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -156,7 +156,7 @@ func (c *confirmer) begin(voters []raft.Server) uint64 {
 			c.peers[p.id] = p
 		}
 		p.addr = string(v.Address)
-		if p.askers < most {
+		if p.askers < maxCount {
 			p.askers++
 			c.askers.Go(func() { c.ask(p) })
 		}

@@ -84,7 +84,7 @@ func (r replacement) delay() timeouts.Multiple {
 	if r.superseded {
 		return timeouts.CampaignDelay / 2
 	}
-	return min(timeouts.Multiple(r.times)*timeouts.CampaignDelay, timeouts.LongestCampaignDelay)
+	return min(timeouts.Multiple(r.times)*timeouts.CampaignDelay, timeouts.MaxCampaignDelay)
 }
 
 func (d *distrust) takes(n timeouts.Multiple) time.Duration {

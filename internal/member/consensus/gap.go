@@ -30,8 +30,8 @@ type gap struct {
 	warn     sync.Once
 }
 
-// mostDowntime, about 70 years in milliseconds, keeps a wrong clock from using up the running time.
-const mostDowntime = command.MaxClockMillis / 4
+// maxDowntime, about 70 years in milliseconds, keeps a wrong clock from using up the running time.
+const maxDowntime = command.MaxClockMillis / 4
 
 // maxSkew is by how many milliseconds the leaders' wall clocks may differ before one of them counts
 // as wrong.
@@ -116,5 +116,5 @@ func byWallClocks(c command.Clock, replicated uint64, now time.Time) (_ time.Dur
 		// Counting from replicated would then count the last leader's term twice.
 		from += maxSkew
 	}
-	return time.Duration(min(millis-min(millis, from), mostDowntime)) * time.Millisecond, ""
+	return time.Duration(min(millis-min(millis, from), maxDowntime)) * time.Millisecond, ""
 }

@@ -129,8 +129,8 @@ const (
 	// ballastPart is the part of the state that the ballast has in addition, because a compaction copies some of it.
 	ballastPart = 4
 	// A start after a crash writes the rows of the log's newest entries again, which take up to replayFactor times their size.
-	// They were all in memtables, so they do not exceed mostReplayed.
-	replayFactor, mostReplayed = 4, 64 << 20
+	// They were all in memtables, so they do not exceed maxReplayed.
+	replayFactor, maxReplayed = 4, 64 << 20
 	// ballastStep is the smallest amount by which the file grows.
 	ballastStep = 1 << 20
 )
@@ -170,7 +170,7 @@ func (d *Dir) fitInodes(s Supply) error {
 
 // ballastFor returns the size of the file for a state, and for the entries that a start may have to apply again.
 func (s Supply) ballastFor(state, entries int64) int64 {
-	return min(s.Ballast, minBallast+(state/ballastPart+min(replayFactor*entries, mostReplayed))/ballastStep*ballastStep)
+	return min(s.Ballast, minBallast+(state/ballastPart+min(replayFactor*entries, maxReplayed))/ballastStep*ballastStep)
 }
 
 func (d *Dir) fitBytes(r Supply) error {
@@ -179,23 +179,23 @@ func (d *Dir) fitBytes(r Supply) error {
 		return nil
 	}
 	want := r.ballastFor(state, d.Log.BytesFrom(d.durableAtOpen+1))
-	most := d.mostBallast(r)
+	maxBytes := d.maxBallast(r)
 	if r.Free+d.ballast-want >= r.Reserve+r.Reserve/4 {
-		return d.resizeBallast(r, want, most >= 2*want)
+		return d.resizeBallast(r, want, maxBytes >= 2*want)
 	}
 	// No write must be refused for what a start might need, but does not need at the moment.
 	want = min(want, r.ballastFor(state, d.Unflushed()/replayFactor))
 	if d.ballast == 0 && r.Free > r.Reserve/2 {
-		if _, err := d.cfg.FS.Stat(d.cfg.path(ballastName)); err == nil && most > want {
-			r.Free += most
+		if _, err := d.cfg.FS.Stat(d.cfg.path(ballastName)); err == nil && maxBytes > want {
+			r.Free += maxBytes
 		}
 	}
-	return d.resizeBallast(r, want, most > want+minBallast/2)
+	return d.resizeBallast(r, want, maxBytes > want+minBallast/2)
 }
 
-// mostBallast returns how much space the ballast can have. Preallocated space is not part of a file's size, so an empty
+// maxBallast returns how much space the ballast can have. Preallocated space is not part of a file's size, so an empty
 // file from an earlier start may have any amount. A file that was filled has its size, and is slow to write again.
-func (d *Dir) mostBallast(r Supply) int64 {
+func (d *Dir) maxBallast(r Supply) int64 {
 	if d.ballast > 0 {
 		return d.ballast
 	}

@@ -26,8 +26,8 @@ const (
 	revisionsPerMilli = 250
 	// clockSkew is how far the clock of a restored cluster may be behind that of the old one.
 	clockSkew = 24 * time.Hour
-	// longestAge keeps one absurd clock from using up the revisions.
-	longestAge = 25 * 365 * 24 * time.Hour
+	// maxAge keeps one absurd clock from using up the revisions.
+	maxAge = 25 * 365 * 24 * time.Hour
 	// undated stands for the time of data that has none, such as an import. It precedes every
 	// release with format 4.
 	undated = 1_767_225_600_000 // 2026-01-01
@@ -41,7 +41,7 @@ type Reach struct {
 
 // At returns a revision that the cluster cannot have reached by then.
 func (r Reach) At(t time.Time) Reach {
-	age := min(max(t.UnixMilli()-r.Millis+clockSkew.Milliseconds(), 0), longestAge.Milliseconds())
+	age := min(max(t.UnixMilli()-r.Millis+clockSkew.Milliseconds(), 0), maxAge.Milliseconds())
 	return Reach{min(r.Revision, command.MaxFirstRevision) + kv.Revision(age*revisionsPerMilli), t.UnixMilli()}
 }
 
@@ -62,7 +62,7 @@ func (d *Dir) FirstRevision(founded store.State, now time.Time) kv.Revision {
 	// A newer backup is younger, so all backups of a cluster also count from its beginning, unless
 	// that has an absurd time.
 	c := &founded.Clock
-	if began := (Reach{kv.Revision(min(c.FirstRevision, command.MaxFirstRevision)), int64(min(c.FirstProposed, 1<<62))}); now.UnixMilli()-began.Millis < longestAge.Milliseconds() {
+	if began := (Reach{kv.Revision(min(c.FirstRevision, command.MaxFirstRevision)), int64(min(c.FirstProposed, 1<<62))}); now.UnixMilli()-began.Millis < maxAge.Milliseconds() {
 		first = max(first, began.Founded().At(now).Revision)
 	}
 	if r, ok := d.RestoredReach(); ok {

@@ -41,9 +41,9 @@ type stall struct{ length, until uint64 }
 // leases of a month for a month.
 const stallShare = 100
 
-// longestGrace limits the length of a stall. It delays the whole class, and a delay of a minute
+// maxGrace limits the length of a stall. It delays the whole class, and a delay of a minute
 // degrades the verdict.
-const longestGrace = 30_000
+const maxGrace = 30_000
 
 // These constants size the rounds of a class that is behind; see limit.
 const (
@@ -52,8 +52,8 @@ const (
 	excessShare = 2               // a round takes on this part of the excess
 )
 
-// shortestTTL returns the lowest TTL of a class, in milliseconds.
-func shortestTTL(c leasetable.Class) uint64 { return uint64(1) << c / 2 }
+// minTTL returns the lowest TTL of a class, in milliseconds.
+func minTTL(c leasetable.Class) uint64 { return uint64(1) << c / 2 }
 
 func endOf(c leasetable.Class) leasetable.Deadline { return leasetable.Deadline{Class: c, At: never} }
 
@@ -76,10 +76,10 @@ func (c *class) insert(d leasetable.Deadline) bool {
 
 // applied notes that leases whose time runs from since were applied at now.
 func (c *class) applied(number leasetable.Class, since, now uint64) {
-	if now <= since+shortestTTL(number)/stallShare {
+	if now <= since+minTTL(number)/stallShare {
 		return
 	}
-	latest := stall{length: min(now-since+1, longestGrace), until: now + 2*shortestTTL(number)}
+	latest := stall{length: min(now-since+1, maxGrace), until: now + 2*minTTL(number)}
 	c.stalls = slices.DeleteFunc(c.stalls, func(s stall) bool { return s.length <= latest.length })
 	c.stalls = append(c.stalls, latest)
 }
@@ -112,12 +112,12 @@ func (c *class) limit(delay uint64) uint64 {
 	if !c.behind {
 		return maxWork
 	}
-	var allowed, most uint64 = mostDebt, longWork
-	if delay > shortestTTL(c.head.Class) {
+	var allowed, maxWork uint64 = maxDebt, longWork
+	if delay > minTTL(c.head.Class) {
 		allowed = 0
-		most = command.LimitRangeKeys
+		maxWork = command.LimitRangeKeys
 	}
-	c.excess = min(c.excess, allowed+excessShare*(most-backlogWork)) // so that rounds shrink soon after the writers slow down
+	c.excess = min(c.excess, allowed+excessShare*(maxWork-backlogWork)) // so that rounds shrink soon after the writers slow down
 	return backlogWork + (c.excess-min(c.excess, allowed))/excessShare
 }
 
@@ -145,15 +145,15 @@ func (c *class) read(r *diskRound) {
 	} else {
 		c.refusals = 0
 	}
-	c.stuck = c.refusals > mostRefusals || (c.refusals > 0 && !r.soon)
+	c.stuck = c.refusals > maxRefusals || (c.refusals > 0 && !r.soon)
 }
 
 // failed notes a round that could not read the class. Any error but damage may pass.
 func (c *class) failed(err error) {
 	c.refusals++
-	c.stuck = c.refusals > mostRefusals || errors.Is(err, kv.ErrCorrupt)
+	c.stuck = c.refusals > maxRefusals || errors.Is(err, kv.ErrCorrupt)
 }
 
-// mostRefusals is how many rounds in a row may wait for room that is to come soon. Callers'
+// maxRefusals is how many rounds in a row may wait for room that is to come soon. Callers'
 // deletions could overtake them for ever.
-const mostRefusals = 3
+const maxRefusals = 3

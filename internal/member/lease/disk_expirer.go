@@ -230,7 +230,7 @@ func (x *expirer) next() (_ *diskRound, idle time.Duration) {
 	x.spared.age()
 	t := x.term
 	if t == nil {
-		return nil, longestWait
+		return nil, maxWait
 	}
 	now, ok := x.disk.runningTime(t.number)
 	if !ok {
@@ -344,10 +344,10 @@ func (x *expirer) postponeClass(r *diskRound, pause time.Duration) {
 	r.class.notBefore = now + uint64(pause.Milliseconds())
 }
 
-// longestWait keeps the time until a distant deadline from overflowing.
-const longestWait = 365 * 24 * time.Hour
+// maxWait keeps the time until a distant deadline from overflowing.
+const maxWait = 365 * 24 * time.Hour
 
 // between returns the time from one running time to a later one, or 0.
 func between(from, to uint64) time.Duration {
-	return time.Duration(min(to-min(from, to), uint64(longestWait.Milliseconds()))) * time.Millisecond
+	return time.Duration(min(to-min(from, to), uint64(maxWait.Milliseconds()))) * time.Millisecond
 }

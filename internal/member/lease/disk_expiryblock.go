@@ -12,8 +12,8 @@ import (
 // fields are running times.
 type expiryBlock struct{ since, until uint64 }
 
-// longestLinger is how many milliseconds the next keep-alives get to arrive after a slow entry.
-const longestLinger = 500
+// maxLinger is how many milliseconds the next keep-alives get to arrive after a slow entry.
+const maxLinger = 500
 
 // blockExpiry begins an expiryBlock. The caller must call release when the entry has been applied,
 // or has failed.
@@ -31,7 +31,7 @@ func (x *expirer) blockExpiry() (release func()) {
 		x.mu.Lock()
 		defer x.mu.Unlock()
 		now, _ := x.disk.runningTime(t.number)
-		b.until = now + min(now-min(since, now), longestLinger)
+		b.until = now + min(now-min(since, now), maxLinger)
 		t.pruneExpiryBlocks(now)
 		if t.blocked {
 			wait.Wake(x.wake)

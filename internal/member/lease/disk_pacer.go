@@ -41,14 +41,14 @@ type Pacer struct {
 const (
 	debtForLarge = maxWork
 	debtForSmall = 12 * maxWork
-	// mostDebt limits what small writes have to wait for after others have given up waiting.
-	mostDebt = 16 * maxWork
+	// maxDebt limits what small writes have to wait for after others have given up waiting.
+	maxDebt = 16 * maxWork
 )
 
-// A write waits for at most longestPause, and for at most these parts of its TTL and of the time
+// A write waits for at most maxPause, and for at most these parts of its TTL and of the time
 // until its deadline.
 const (
-	longestPause  = time.Second
+	maxPause      = time.Second
 	ttlShare      = 10
 	deadlineShare = 4
 )
@@ -56,9 +56,9 @@ const (
 // A class counts as behind only while its rounds follow each other. The next one may take
 // gapsOfSilence times as long as the latest, within these limits.
 const (
-	gapsOfSilence   = 4
-	shortestSilence = 100 * time.Millisecond
-	longestSilence  = 2 * time.Second
+	gapsOfSilence = 4
+	minSilence    = 100 * time.Millisecond
+	maxSilence    = 2 * time.Second
 )
 
 // pace is what a Pacer knows of one class.
@@ -146,7 +146,7 @@ func (p *Pacer) Await(ctx, limit context.Context, l *Load) (*Turn, error) {
 }
 
 func pauseLimit(ctx, limit context.Context, ttl time.Duration) time.Duration {
-	return min(longestPause, ttl/ttlShare, wait.TimeLeft(ctx, limit)/deadlineShare)
+	return min(maxPause, ttl/ttlShare, wait.TimeLeft(ctx, limit)/deadlineShare)
 }
 
 // join queues a write in the class to which it adds most, among those that are behind.
@@ -218,7 +218,7 @@ func (p *Pacer) added(class leasetable.Class, work uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if c := &p.classes[class]; c.behind {
-		c.debt = min(c.debt+work, mostDebt)
+		c.debt = min(c.debt+work, maxDebt)
 	}
 }
 
@@ -228,7 +228,7 @@ func (p *Pacer) expired(r leasetable.Round) {
 	defer p.mu.Unlock()
 	c := &p.classes[r.Class]
 	defer c.admit()
-	gap := min(time.Since(c.latest), longestSilence)
+	gap := min(time.Since(c.latest), maxSilence)
 	c.latest = time.Now()
 	work := r.Leases + r.Keys
 	c.behind = r.Leases > 1 && work > maxWork && !p.stopped
@@ -237,7 +237,7 @@ func (p *Pacer) expired(r leasetable.Round) {
 		return
 	}
 	c.debt -= min(c.debt, work/2)
-	silence := min(max(gapsOfSilence*gap, shortestSilence), longestSilence)
+	silence := min(max(gapsOfSilence*gap, minSilence), maxSilence)
 	if c.silence != nil {
 		c.silence.Reset(silence)
 		return
@@ -263,7 +263,7 @@ func (p *Pacer) Stop(ctx context.Context) {
 		p.classes[i].release()
 	}
 	p.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, longestPause)
+	ctx, cancel := context.WithTimeout(ctx, maxPause)
 	defer cancel()
 	for ctx.Err() == nil && !p.idle() {
 		wait.Retry(ctx, nil)

@@ -26,7 +26,7 @@ func inBacklog(t *testing.T, name string, ttl time.Duration, test func(t *testin
 			b.round(maxWork)
 			time.Sleep(time.Second)
 			b.round(backlogWork)
-			b.added(leasetable.ClassOf(ttl), 100*mostDebt)
+			b.added(leasetable.ClassOf(ttl), 100*maxDebt)
 			test(t, b)
 		})
 	})
@@ -89,9 +89,9 @@ func TestPacerLimitsEachWait(t *testing.T) {
 		time.AfterFunc(time.Millisecond, func() { b.Stop(t.Context()) })
 		b.expectWait(t.Context(), "the first write", loadOf(1000, time.Hour), time.Millisecond)
 		b.round(backlogWork)
-		b.added(leasetable.ClassOf(time.Hour), mostDebt)
+		b.added(leasetable.ClassOf(time.Hour), maxDebt)
 		b.expectWait(t.Context(), "the next write", loadOf(1000, time.Hour), 0)
-		time.Sleep(longestPause)
+		time.Sleep(maxPause)
 	})
 }
 

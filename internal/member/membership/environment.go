@@ -70,9 +70,9 @@ type moveCheck struct {
 	refused bool      // err is the result of a check, and not only the wait for one
 }
 
-// mostNames limits the look-ups that one newcomer can cause, and mostMoves the checks that a member
+// maxNames limits the look-ups that one newcomer can cause, and maxMoves the checks that a member
 // remembers.
-const mostNames, mostMoves = 16, 4 * MaxMembers
+const maxNames, maxMoves = 16, 4 * MaxMembers
 
 // named reports whether this member looks names up. With Config.Dial, each one is just an address.
 func (e *environment) named() bool {
@@ -184,7 +184,7 @@ func (e *environment) checkMove(id transport.Identity, how autopilot.ArrivalKind
 		c = &moveCheck{err: fmt.Errorf("%s is at the address %s again, which has yet to be looked up", m.ID, m.Addr)}
 	}
 	c.ended = (time.Time{})
-	if e.moves == nil || len(e.moves) >= mostMoves {
+	if e.moves == nil || len(e.moves) >= maxMoves {
 		e.moves = map[kv.Member]*moveCheck{}
 	}
 	e.moves[m] = c
@@ -245,7 +245,7 @@ func (e *environment) check(ctx context.Context, m kv.Member, how autopilot.Arri
 		return nil
 	}
 	if err == nil {
-		found := e.identify(ctx, m, members, slices.Concat(own, e.lookUpEach(ctx, newcomer.Names[:min(len(newcomer.Names), mostNames)])))
+		found := e.identify(ctx, m, members, slices.Concat(own, e.lookUpEach(ctx, newcomer.Names[:min(len(newcomer.Names), maxNames)])))
 		if newcomer.InSameEnvironment(found[:len(own)], found[len(own):], members) {
 			return nil
 		}
@@ -298,7 +298,7 @@ func (e *environment) identify(ctx context.Context, newcomer kv.Member, members 
 	}
 	slices.Sort(unknown)
 	unknown = slices.Compact(unknown)
-	unknown = unknown[:min(len(unknown), mostMoves)]
+	unknown = unknown[:min(len(unknown), maxMoves)]
 	for i, x := range e.cluster.hello(ctx, unknown) {
 		if m := at[x.id.Addr]; x.err == nil && m.ID == x.id.From {
 			at[unknown[i]] = m

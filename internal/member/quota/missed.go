@@ -16,10 +16,10 @@ import (
 // deletes those that do not fit or that no follower needs.
 
 const (
-	// The missed entries take at most 1/missedShare of the state's size, and mostMissedBytes.
+	// The missed entries take at most 1/missedShare of the state's size, and maxMissedBytes.
 	// Applying an entry costs several times as much as copying its bytes in a snapshot.
-	missedShare     = 4
-	mostMissedBytes = 1 << 30
+	missedShare    = 4
+	maxMissedBytes = 1 << 30
 	// stateBytesPerEntry limits their number. A round trip carries 512 entries or about 4 MiB of a
 	// snapshot, so with more entries, a distant follower would be faster with the snapshot.
 	stateBytesPerEntry = 8 << 10
@@ -44,11 +44,11 @@ func roomForMissed(r datadir.Room) int64 {
 	case r.Inodes.Free < 2*r.Inodes.Reserve:
 		return 0
 	case r.Total == 0: // the size is unknown
-		return mostMissedBytes
+		return maxMissedBytes
 	case spare < max(r.Reserve/2, largestDeletion):
 		return 0
 	}
-	return min(spare/2, mostMissedBytes)
+	return min(spare/2, maxMissedBytes)
 }
 
 // KeepMissed calls snapshot, and keeps it from deleting the entries that followers have missed. It

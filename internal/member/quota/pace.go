@@ -14,14 +14,14 @@ import (
 // ever comes back.
 
 const (
-	// A deletion waits for at most longestPause, and for at most 1/deadlineShare of its remaining
+	// A deletion waits for at most maxPause, and for at most 1/deadlineShare of its remaining
 	// time. It is never refused because of compactions.
-	longestPause  = time.Second
+	maxPause      = time.Second
 	deadlineShare = 4
 	pollEvery     = 5 * time.Millisecond
-	// leastRate is how many bytes a second the waiting deletions may write together, however slow
+	// minRate is how many bytes a second the waiting deletions may write together, however slow
 	// the compactions are. Each has an equal share, so a small one does not wait behind a large one.
-	leastRate = 128 << 10
+	minRate = 128 << 10
 )
 
 // pausedDeletions counts the batches that have had to pause, until they have a result.
@@ -34,7 +34,7 @@ type pausedDeletions struct {
 // that is shutting down does not refuse them. Ending their pauses instead could fill the disk.
 func (q *Quota) Drain(ctx context.Context) {
 	q.paused.draining.Store(true)
-	ctx, cancel := context.WithTimeout(ctx, min(2*longestPause, wait.TimeLeft(ctx, ctx)/deadlineShare))
+	ctx, cancel := context.WithTimeout(ctx, min(2*maxPause, wait.TimeLeft(ctx, ctx)/deadlineShare))
 	defer cancel()
 	for ctx.Err() == nil && q.paused.count.Load() > 0 {
 		wait.Pause(ctx, nil, pollEvery)
@@ -57,11 +57,11 @@ func (q *Quota) paceDeletion(ctx, limit context.Context, bytes int64) (counted b
 // awaitCompactions waits while deletions of so many bytes would outrun the compactions. If ctx has
 // no deadline, that of limit applies.
 func (q *Quota) awaitCompactions(ctx, limit context.Context, bytes int64) {
-	pause, cancel := context.WithTimeout(ctx, min(longestPause, wait.TimeLeft(ctx, limit)/deadlineShare))
+	pause, cancel := context.WithTimeout(ctx, min(maxPause, wait.TimeLeft(ctx, limit)/deadlineShare))
 	defer cancel()
 	began := time.Now()
 	for wait.Pause(pause, nil, pollEvery) == nil {
-		share := int64(time.Since(began).Seconds()*leastRate) / max(1, q.paused.count.Load())
+		share := int64(time.Since(began).Seconds()*minRate) / max(1, q.paused.count.Load())
 		if bytes <= share || limit.Err() != nil || !q.outrunsCompactions(bytes) {
 			return
 		}

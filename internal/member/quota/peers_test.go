@@ -30,7 +30,7 @@ func TestLeastRoom(t *testing.T) {
 		}
 		return reports
 	}
-	if got := leastRoom([]report{{room: 50 * mib}, {room: 50 * mib}, {room: 20 << 10}}, 0, false); got != 20<<10 {
+	if got := minFree([]report{{room: 50 * mib}, {room: 50 * mib}, {room: 20 << 10}}, 0, false); got != 20<<10 {
 		t.Errorf("a minority has only just run out of room, and the limit is %d", got)
 	}
 	for name, c := range map[string]struct {
@@ -49,12 +49,12 @@ func TestLeastRoom(t *testing.T) {
 		"a majority has almost none":   {[]uint64{50 * mib, 30 << 10, 20 << 10}, false, 30 << 10},
 		"the configuration is unknown": {nil, true, 0},
 	} {
-		if got := leastRoom(lasting(c.rooms), 0, c.leaderIsFull); got != c.want {
+		if got := minFree(lasting(c.rooms), 0, c.leaderIsFull); got != c.want {
 			t.Errorf("%s: %d, want %d", name, got, c.want)
 		}
 	}
 	for _, room := range []uint64{0, noRoom, 50 * mib} {
-		if got := leastRoom(lasting([]uint64{0, 0, room}), 1, false); got != room {
+		if got := minFree(lasting([]uint64{0, 0, room}), 1, false); got != room {
 			t.Errorf("with an absent voter, the other follower reports %d, and the limit is %d", room, got)
 		}
 	}

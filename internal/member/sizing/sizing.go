@@ -108,7 +108,7 @@ func (s Sizes) MissedEntries() uint64 { return uint64(s.Budget / 32 / 4) }
 func (p Process) Sizes(cache int64) Sizes {
 	budget := p.budget()
 	// share returns a size that is most at the usual budget, and falls in proportion below it.
-	share := func(least, most int64) int64 { return max(least, most/mib*min(budget, usual)/usual*mib) }
+	share := func(lower, upper int64) int64 { return max(lower, upper/mib*min(budget, usual)/usual*mib) }
 	if cache == 0 {
 		// About 32 MiB of a small budget go to what no size here limits, such as the writes in
 		// progress.

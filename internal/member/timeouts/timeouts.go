@@ -25,7 +25,7 @@ const (
 
 // A busy application. Package busy explains the scheduling latency.
 const (
-	MostAllowance Multiple = 6        // added to a wait for a peer; with Stuck, still less than the default RequestTimeout
+	MaxAllowance  Multiple = 6        // added to a wait for a peer; with Stuck, still less than the default RequestTimeout
 	LatencyMemory Multiple = 4        // answers and reports from the end of a peak arrive after it
 	LongLatency   Multiple = 1.0 / 16 // worth a warning: calls take several times as long
 	LogPeak       Multiple = 5        // more than LatencyMemory, so that one long wait is not logged
@@ -89,30 +89,30 @@ const (
 	// exceed Distrust.
 	CheckLinksAfter, CheckLinksWithin Multiple = 1, 2
 	// A replaced leader gets pre-votes only after CampaignDelay, for each time that it was
-	// replaced, up to LongestCampaignDelay. It must stay electable, because it may later have the
+	// replaced, up to MaxCampaignDelay. It must stay electable, because it may later have the
 	// only complete log.
-	CampaignDelay, LongestCampaignDelay Multiple = 4, 12
-	Probation                           Multiple = 600 // that delay applies for longer than most faults take to return
-	StuckTransfer                       Multiple = 10  // a transfer takes one timeout, unless raft has lost track of it
+	CampaignDelay, MaxCampaignDelay Multiple = 4, 12
+	Probation                       Multiple = 600 // that delay applies for longer than most faults take to return
+	StuckTransfer                   Multiple = 10  // a transfer takes one timeout, unless raft has lost track of it
 )
 
 // Comparing and repairing.
 const (
-	CompareChains                            Multiple = 5       // costs one small request to each member
-	CompareDispute                           Multiple = 60      // reads data, and only a returning member can change the result
-	FirstDataRetry, LongestDataRetry         Multiple = 10, 600 // doubles while a comparison of the data is owed and does not pass
-	Hash                                     Multiple = 2       // to apply an index and hash it
-	AnswerHash                               Multiple = 3       // Hash, and the request
-	Judge                                    Multiple = 6       // the peer makes a comparison of its own
-	ReachIndex                               Multiple = 10      // either side of a repair may lag behind the other
-	Tidy                                     Multiple = 10      // lists the directory
-	TakeTurns                                Multiple = 2       // the longest random pause of two members that both need a repair
-	LongestRepairRetry                       Multiple = 32      // each attempt may transfer the whole state
-	FirstHandOverRetry, LongestHandOverRetry Multiple = 8, 256  // a transfer that fails holds up writes for a timeout
-	NewEntry                                 Multiple = 10      // a commit, perhaps after an election
-	LogGrace                                 Multiple = 2       // raft gets stuck if the leader repeats an append that the follower has deleted
-	OfferAgain                               Multiple = 600     // a snapshot for which a follower had no room costs a checkpoint, but the next may be smaller
-	AwaitRepair                              Multiple = 1.0 / 4 // a remote caller can ask another member instead
+	CompareChains                        Multiple = 5       // costs one small request to each member
+	CompareDispute                       Multiple = 60      // reads data, and only a returning member can change the result
+	FirstDataRetry, MaxDataRetry         Multiple = 10, 600 // doubles while a comparison of the data is owed and does not pass
+	Hash                                 Multiple = 2       // to apply an index and hash it
+	AnswerHash                           Multiple = 3       // Hash, and the request
+	Judge                                Multiple = 6       // the peer makes a comparison of its own
+	ReachIndex                           Multiple = 10      // either side of a repair may lag behind the other
+	Tidy                                 Multiple = 10      // lists the directory
+	TakeTurns                            Multiple = 2       // the longest random pause of two members that both need a repair
+	MaxRepairRetry                       Multiple = 32      // each attempt may transfer the whole state
+	FirstHandOverRetry, MaxHandOverRetry Multiple = 8, 256  // a transfer that fails holds up writes for a timeout
+	NewEntry                             Multiple = 10      // a commit, perhaps after an election
+	LogGrace                             Multiple = 2       // raft gets stuck if the leader repeats an append that the follower has deleted
+	OfferAgain                           Multiple = 600     // a snapshot for which a follower had no room costs a checkpoint, but the next may be smaller
+	AwaitRepair                          Multiple = 1.0 / 4 // a remote caller can ask another member instead
 )
 
 // The verdict.

@@ -18,8 +18,8 @@ const (
 	// startTime is how long a peer may take to start, or to restart after a Shutdown, before it
 	// gets a warning.
 	startTime = time.Minute
-	// mostSurprises is how many short, unannounced absences within startTime get no warning.
-	mostSurprises = 3
+	// maxSurprises is how many short, unannounced absences within startTime get no warning.
+	maxSurprises = 3
 )
 
 // NoVote begins the error with which a member refuses a vote before it has caught up. A candidate
@@ -82,7 +82,7 @@ func (n *Table) excuse(x *Peer) time.Duration {
 		l.surprises, l.firstSurprise = 0, time.Now()
 	}
 	l.surprises++
-	if l.surprises > mostSurprises {
+	if l.surprises > maxSurprises {
 		return 0
 	}
 	return 2 * n.timeout

@@ -31,10 +31,10 @@ func TestShortAbsencesAddUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		peers := New(slog.New(slog.NewTextHandler(&log, nil)), time.Second, nil)
-		for i := range mostSurprises + 1 {
+		for i := range maxSurprises + 1 {
 			peers.Note("a", nil)
 			peers.Note("a", kv.ErrClosed)
-			if warned := strings.Contains(log.String(), "level=WARN"); warned != (i == mostSurprises) {
+			if warned := strings.Contains(log.String(), "level=WARN"); warned != (i == maxSurprises) {
 				t.Errorf("after absence %d:\n%s", i+1, &log)
 			}
 			time.Sleep(time.Second)

@@ -13,9 +13,9 @@ import (
 // page takes it from the pages that have been left alone for longest, whose watchers read those
 // changes again when they need them.
 
-// mostReads is how many watchers read the history at a time. A watcher holds its slot only while it
+// maxReads is how many watchers read the history at a time. A watcher holds its slot only while it
 // reads, and never while it delivers.
-const mostReads = 16
+const maxReads = 16
 
 // page is a part of the history that a watcher has read for itself.
 type page struct {
@@ -37,7 +37,7 @@ type page struct {
 // backlog holds the changes that watchers have read but not yet begun to deliver.
 type backlog struct {
 	limit int64
-	slots chan struct{} // semaphore; see mostReads
+	slots chan struct{} // semaphore; see maxReads
 	loans loans
 
 	mu    sync.Mutex // protects the fields below

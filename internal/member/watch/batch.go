@@ -10,10 +10,10 @@ import (
 const maxBatchBytes = 28 << 10
 
 // batchBytes limits the size of a batch with several changes. Each watcher whose caller is blocked
-// holds a batch, so the watchers divide a budget. A watcher may hold leastLent bytes of its own anyway.
+// holds a batch, so the watchers divide a budget. A watcher may hold minLent bytes of its own anyway.
 func (h *Hub) batchBytes() int64 {
 	share := h.limits.BacklogBytes / max(1, h.watchers.Load())
-	return min(max(share, leastLent), maxBatchBytes)
+	return min(max(share, minLent), maxBatchBytes)
 }
 
 // WatchBatches is like Watch, but passes changes that are already waiting to yield together. It

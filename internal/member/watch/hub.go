@@ -94,7 +94,7 @@ type Hub struct {
 func NewHub(src Source, l Limits) *Hub {
 	l = l.withDefaults()
 	return &Hub{src: src, limits: l, wake: make(chan struct{}, 1), members: map[*Watcher]struct{}{},
-		backlog: backlog{limit: l.BacklogBytes, slots: make(chan struct{}, mostReads)}}
+		backlog: backlog{limit: l.BacklogBytes, slots: make(chan struct{}, maxReads)}}
 }
 
 // Published tells the hub that the history has grown. It does not block.

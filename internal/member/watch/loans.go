@@ -7,8 +7,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// leastLent is the size from which a change is worth sharing.
-const leastLent = 2 << 10
+// minLent is the size from which a change is worth sharing.
+const minLent = 2 << 10
 
 // loans lets the watchers that are behind keep one copy of a large change while they deliver it, as
 // attached watchers do.
@@ -34,7 +34,7 @@ type loan struct {
 // them to the others. The caller must pass the result to end.
 func (l *loans) take(c *kv.Change) *loan {
 	size := sizeOf(c)
-	if size < leastLent {
+	if size < minLent {
 		return nil
 	}
 	key := loanKey{c.Revision, size, c.Events[0].Item.Key}

@@ -137,7 +137,7 @@ func TestCostOfDroppedPages(t *testing.T) {
 func TestLendsOnlyEqualChanges(t *testing.T) {
 	var l loans
 	change := func(fill string) kv.Change {
-		return kv.Change{Revision: 5, Events: []kv.Event{{Item: kv.Item{Key: "k", Value: []byte(strings.Repeat(fill, leastLent))}}}}
+		return kv.Change{Revision: 5, Events: []kv.Event{{Item: kv.Item{Key: "k", Value: []byte(strings.Repeat(fill, minLent))}}}}
 	}
 	first := change("a")
 	same := change("a")

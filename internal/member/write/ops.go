@@ -16,8 +16,8 @@ import (
 // The highest limits that a Config may set. They exist because a log entry must fit into one
 // message.
 const (
-	MostKeyBytes   = kvimpl.MaxKeyBytes
-	MostValueBytes = 3 << 20
+	MaxKeyBytes   = kvimpl.MaxKeyBytes
+	MaxValueBytes = 3 << 20
 )
 
 // Limits are those of one member's Config. They apply to the writes that arrive there. Apply has
@@ -33,16 +33,16 @@ func (l Limits) BatchBytes() int {
 // TxnBytes limits the size of an encoded transaction, which must fit into a batch.
 func (l Limits) TxnBytes() int { return l.BatchBytes() - command.MaxBatchHeader }
 
-// MostBatchBytes limits the size of a batch from another member. That member's Config may allow
+// MaxBatchBytes limits the size of a batch from another member. That member's Config may allow
 // more than this member's, because members are reconfigured one at a time.
-const MostBatchBytes = MostKeyBytes + MostValueBytes + batchOverhead
+const MaxBatchBytes = MaxKeyBytes + MaxValueBytes + batchOverhead
 
 // batchOverhead is the size of a batch with one operation, without its key and value.
 const batchOverhead = command.MaxBatchHeader + 64
 
 // CheckKey checks a key that is to be read or deleted. The limits in Config apply only to writes,
 // because data written under higher limits must remain accessible.
-func CheckKey(key string) error { return checkKeyBytes(key, MostKeyBytes, "the highest MaxKeyBytes") }
+func CheckKey(key string) error { return checkKeyBytes(key, MaxKeyBytes, "the highest MaxKeyBytes") }
 
 func checkKeyBytes(key string, limit int, setting string) error {
 	switch {
@@ -56,8 +56,8 @@ func checkKeyBytes(key string, limit int, setting string) error {
 
 // CheckRange checks the length of a range's bounds. Range.Validate checks that they are in order.
 func CheckRange(r kv.Range) error {
-	if from, to, _ := r.Bounds(); len(from) > MostKeyBytes+1 || len(to) > MostKeyBytes+1 {
-		return fmt.Errorf("%w: a range bound is %d bytes long; the limit is %d bytes", kv.ErrTooLarge, max(len(from), len(to)), MostKeyBytes+1)
+	if from, to, _ := r.Bounds(); len(from) > MaxKeyBytes+1 || len(to) > MaxKeyBytes+1 {
+		return fmt.Errorf("%w: a range bound is %d bytes long; the limit is %d bytes", kv.ErrTooLarge, max(len(from), len(to)), MaxKeyBytes+1)
 	}
 	return nil
 }

@@ -34,15 +34,15 @@ const ManyKeys = 1000
 
 // Each caller gets perPeriod lines of each message in a period, so that one caller's flood does not
 // hide another. Callers without a verified certificate count as one, and so do all beyond
-// mostBudgets.
+// maxBudgets.
 const (
-	period      = time.Minute
-	perPeriod   = 30
-	mostBudgets = 256
+	period     = time.Minute
+	perPeriod  = 30
+	maxBudgets = 256
 )
 
-// longestText limits each attribute, because callers choose keys and names.
-const longestText = 300
+// maxText limits each attribute, because callers choose keys and names.
+const maxText = 300
 
 // Write logs an event without a limit on the rate.
 func Write(ctx context.Context, log *slog.Logger, kind Kind, message string, args ...any) {
@@ -63,8 +63,8 @@ func Write(ctx context.Context, log *slog.Logger, kind Kind, message string, arg
 				text = input.HidePasswords(text)
 			}
 			line[i] = text
-			if len(text) > longestText {
-				line[i] = text[:longestText] + "..."
+			if len(text) > maxText {
+				line[i] = text[:maxText] + "..."
 			}
 		}
 	}
@@ -106,7 +106,7 @@ func (l *Log) spend(b budget) bool {
 		default:
 		}
 	}
-	if l.used[b] == 0 && len(l.used) >= mostBudgets {
+	if l.used[b] == 0 && len(l.used) >= maxBudgets {
 		b.caller = ""
 	}
 	l.used[b]++

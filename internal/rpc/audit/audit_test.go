@@ -57,10 +57,10 @@ func TestFloodHidesNoOtherCaller(t *testing.T) {
 
 func TestBudgetsAreBounded(t *testing.T) {
 	l := New(slog.New(slog.DiscardHandler))
-	for i := range 10 * mostBudgets {
+	for i := range 10 * maxBudgets {
 		l.Record(caller(fmt.Sprint(i), true), Refused, "call refused")
 	}
-	if len(l.used) > mostBudgets+1 {
+	if len(l.used) > maxBudgets+1 {
 		t.Errorf("%d budgets", len(l.used))
 	}
 }

@@ -28,9 +28,9 @@ const (
 // ErrCredential is returned where only a secret will do.
 var ErrCredential = errors.New("this is a credential, which only clients can use; members and \"replkv secret issue\" need the secret itself")
 
-// mostPrefixBytes keeps a certificate well below the 256 KiB that crypto/tls accepts, and a
+// maxPrefixBytes keeps a certificate well below the 256 KiB that crypto/tls accepts, and a
 // credential fit for a variable.
-const mostPrefixBytes = 8 << 10
+const maxPrefixBytes = 8 << 10
 
 // deriveForCredentials returns the authority that signs credentials. Like the members', it must
 // never change. Its subject differs between secrets, so that a client can tell from a handshake
@@ -70,8 +70,8 @@ func credentialTemplate(r Rights) (*x509.Certificate, error) {
 	if err := CheckName(r.Name); err != nil {
 		return nil, err
 	}
-	if n := len(r.uri().RawQuery); n > mostPrefixBytes {
-		return nil, fmt.Errorf("the prefixes take %d bytes in a credential, but the limit is %d", n, mostPrefixBytes)
+	if n := len(r.uri().RawQuery); n > maxPrefixBytes {
+		return nil, fmt.Errorf("the prefixes take %d bytes in a credential, but the limit is %d", n, maxPrefixBytes)
 	}
 	if r.Expires.After(forever) {
 		r.Expires = forever

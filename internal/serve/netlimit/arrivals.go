@@ -43,18 +43,18 @@ func (a *arrivals) add(bytes int64) {
 }
 
 // advance begins the next period if it is time. It then returns the most bytes that gRPC can hold.
-func (a *arrivals) advance(now int64) (most int64, advanced bool) {
+func (a *arrivals) advance(now int64) (largestPart int64, advanced bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	earlier := 1 - a.current
 	if now-a.began < int64(relieveEvery) || a.calls[earlier] > 0 {
 		return 0, false
 	}
-	most = a.bytes[earlier] + a.bytes[a.current]
+	largestPart = a.bytes[earlier] + a.bytes[a.current]
 	a.bytes[earlier] = 0
 	a.current = earlier
 	a.began = now
-	return most, true
+	return largestPart, true
 }
 
 // forgetDropped subtracts the bytes that are too old to belong to a receiving call.
@@ -66,7 +66,7 @@ func (c *conn) forgetDropped(now int64) {
 		c.ending.Store(false)
 	}
 	counted := c.unfinished.size() // first, so that bytes that arrive from now on stay
-	if most, advanced := c.arrivals.advance(now); advanced && counted > most {
-		c.finished(counted - most)
+	if largestPart, advanced := c.arrivals.advance(now); advanced && counted > largestPart {
+		c.finished(counted - largestPart)
 	}
 }

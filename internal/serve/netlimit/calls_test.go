@@ -289,7 +289,7 @@ func TestCallsThatNeverEndAreLimited(t *testing.T) {
 		l, cc := serveEcho(t)
 		first, _ := sendOne(t, cc, "Echo", 0)
 		for sent := 0; first.Context().Err() == nil; sent++ {
-			if sent > mostBurst>>20+10 {
+			if sent > maxBurst>>20+10 {
 				t.Fatalf("the connection is open with %d MiB of requests, of which %d are counted", sent, l.unfinished.Load()>>20)
 			}
 			sendOne(t, cc, "Echo", 1<<20)

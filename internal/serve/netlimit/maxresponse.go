@@ -9,7 +9,7 @@ import (
 // math.MaxInt64 if the call has not come through a Listener.
 func MaxResponseBytes(call context.Context) int64 {
 	if c := connOf(call); c != nil {
-		return c.owner.MostUnread
+		return c.owner.MaxUnread
 	}
 	return math.MaxInt64
 }

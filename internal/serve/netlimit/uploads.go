@@ -114,7 +114,7 @@ func (u *upload) still() time.Duration {
 // AnnounceAbove returns the size above which the client of a call should announce its requests, or 0
 // for the usual size. If each connection sends that much without asking, they take twice the room.
 func AnnounceAbove(ctx context.Context, r *room.Room) int {
-	const least, usual = 32 << 10, 128 << 10
+	const minimum, usual = 32 << 10, 128 << 10
 	call := callOf(ctx)
 	if call == nil || r == nil {
 		return 0
@@ -123,7 +123,7 @@ func AnnounceAbove(ctx context.Context, r *room.Room) int {
 	if share >= usual {
 		return 0
 	}
-	return max(share, least)
+	return max(share, minimum)
 }
 
 // handleLarge records that a handler works on a large request, until done is called.

@@ -58,28 +58,28 @@ func (r boundedReflection) ProtoMethods() *protoiface.Methods {
 // messages returns most minus the number of messages and list elements in an encoded message. The
 // result is negative if there are too many, or if they are nested more than depth levels deep.
 // Counting stops at malformed data, which the decoder will report.
-func messages(d protoreflect.MessageDescriptor, b []byte, most, depth int) int {
+func messages(d protoreflect.MessageDescriptor, b []byte, maxCount, depth int) int {
 	if depth == 0 {
 		return -1
 	}
-	for len(b) > 0 && most >= 0 {
+	for len(b) > 0 && maxCount >= 0 {
 		num, kind, tag := protowire.ConsumeTag(b)
 		if tag < 0 {
-			return most
+			return maxCount
 		}
 		value := protowire.ConsumeFieldValue(num, kind, b[tag:])
 		if value < 0 {
-			return most
+			return maxCount
 		}
 		switch field := d.Fields().ByNumber(num); {
 		case kind != protowire.BytesType || field == nil:
 		case field.Message() != nil:
 			inner, _ := protowire.ConsumeBytes(b[tag:])
-			most = messages(field.Message(), inner, most-1, depth-1)
+			maxCount = messages(field.Message(), inner, maxCount-1, depth-1)
 		case field.IsList():
-			most--
+			maxCount--
 		}
 		b = b[tag+value:]
 	}
-	return most
+	return maxCount
 }

@@ -25,7 +25,7 @@ func (b shortLeases) short(ctx context.Context, ttl time.Duration) error {
 func (b shortLeases) Write(ctx context.Context, bt *session.RemoteBatch) ([]session.RemoteResult, error) {
 	for i := range bt.Writes {
 		if w := &bt.Writes[i]; w.Refused == nil {
-			w.Refused = b.short(ctx, max(w.TTL, w.Set.TTL, command.LongestTTL(&w.Txn)))
+			w.Refused = b.short(ctx, max(w.TTL, w.Set.TTL, command.MaxTTL(&w.Txn)))
 		}
 	}
 	return b.Backend.Write(ctx, bt)

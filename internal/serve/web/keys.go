@@ -147,8 +147,8 @@ func (c *call) hasBody() bool {
 	return n > 0
 }
 
-// mostSkipped limits how much of a refused body is read.
-const mostSkipped = 64 << 20
+// maxSkipped limits how much of a refused body is read.
+const maxSkipped = 64 << 20
 
 // skipBody reads the rest of a refused body. Many clients send all of it before they read the
 // answer, and would see only a broken connection.
@@ -157,7 +157,7 @@ func (c *call) skipBody() {
 		return
 	}
 	var err error
-	for skipped := 0; err == nil && skipped < mostSkipped; skipped += room.Small {
+	for skipped := 0; err == nil && skipped < maxSkipped; skipped += room.Small {
 		_, err = io.CopyN(io.Discard, c.r.Body, room.Small)
 		c.link.received()
 	}

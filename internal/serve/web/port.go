@@ -53,7 +53,7 @@ func (p *Port) Serve(l net.Listener, budget int64, done <-chan struct{}) error {
 	srv := &http.Server{
 		Handler:                      http.HandlerFunc(p.serve),
 		DisableGeneralOptionsHandler: true,
-		MaxHeaderBytes:               max(headerBytes, p.Handler.mostHeadBytes()),
+		MaxHeaderBytes:               max(headerBytes, p.Handler.maxHeadBytes()),
 		ReadHeaderTimeout:            headerTimeout,
 		ReadTimeout:                  clientTimeout,
 		WriteTimeout:                 clientTimeout,

@@ -151,12 +151,12 @@ func parseRevision(name, value string) (kv.Revision, error) {
 	return kv.Revision(n), nil
 }
 
-// longestTTLText keeps the parser from computing with huge numbers.
-const longestTTLText = 64
+// maxTTLText keeps the parser from computing with huge numbers.
+const maxTTLText = 64
 
 func parseTTL(value string) (time.Duration, error) {
-	if len(value) > longestTTLText {
-		return 0, invalid("ttl has more than %d characters", longestTTLText)
+	if len(value) > maxTTLText {
+		return 0, invalid("ttl has more than %d characters", maxTTLText)
 	}
 	ttl, err := input.Duration(value)
 	switch {

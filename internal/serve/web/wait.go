@@ -13,13 +13,13 @@ import (
 // This file holds a list back until a key has changed.
 
 const (
-	// longestCall is the minute that proxies commonly allow. Up to afterWait of it is left for the
+	// maxCall is the minute that proxies commonly allow. Up to afterWait of it is left for the
 	// list and its answer.
-	longestCall = time.Minute
-	afterWait   = 10 * time.Second
-	// longestWithoutLeader outlasts an election, even in a busy process. A member that has no leader
+	maxCall   = time.Minute
+	afterWait = 10 * time.Second
+	// maxWithoutLeader outlasts an election, even in a busy process. A member that has no leader
 	// for longer may be cut off, so its callers should ask another.
-	longestWithoutLeader = 12 * time.Second
+	maxWithoutLeader = 12 * time.Second
 )
 
 var (
@@ -39,7 +39,7 @@ func (c *call) listAfterChange(req request) error {
 	c.ctx = ctx
 	defer time.AfterFunc(forAll, func() { end(errLate) }).Stop()
 	go func() {
-		if c.AwaitNoLeader(ctx, longestWithoutLeader) {
+		if c.AwaitNoLeader(ctx, maxWithoutLeader) {
 			end(errCutOff)
 		}
 	}()
@@ -56,13 +56,13 @@ func (c *call) listAfterChange(req request) error {
 // divideTime returns how long a list may wait, and how long it may take in all. It is answered before
 // the application's server or handlers give up on it.
 func (c *call) divideTime() (forWait, forAll time.Duration) {
-	total := longestCall
+	total := maxCall
 	if deadline, ok := c.ctx.Deadline(); ok {
 		total = min(total, time.Until(deadline))
 	}
 	if srv, ok := c.ctx.Value(http.ServerContextKey).(*http.Server); ok && srv.WriteTimeout > 0 {
 		// The timeout has begun with the request. A wrapper may hide the method that extends it.
-		extended := time.Now().Add(longestCall - afterWait + srv.WriteTimeout)
+		extended := time.Now().Add(maxCall - afterWait + srv.WriteTimeout)
 		if http.NewResponseController(c.w).SetWriteDeadline(extended) != nil {
 			total = min(total, srv.WriteTimeout)
 		}

@@ -77,7 +77,7 @@ func (c *call) serve() error {
 		c.Audit.Record(c.ctx, audit.Refused, "call refused", "origin", c.r.Header.Get("Origin"), "error", err)
 		return err
 	}
-	if c.link != nil && headBytes(c.r) > c.mostHeadBytes() { // a list that waits would keep them
+	if c.link != nil && headBytes(c.r) > c.maxHeadBytes() { // a list that waits would keep them
 		return errLargeHead
 	}
 	req, err := parse(c.r.Method, c.r.URL, c.r.Header)
@@ -105,8 +105,8 @@ func (c *call) serve() error {
 
 var errLargeHead = refuse(kv.ErrTooLarge, "the key or the headers are too long: the limits are MaxKeyBytes, and 16 KiB")
 
-// mostHeadBytes has room for the longest key with every byte escaped, and for as much metadata as gRPC takes.
-func (h *Handler) mostHeadBytes() int { return 3*h.KeyBytes + 16<<10 }
+// maxHeadBytes has room for the longest key with every byte escaped, and for as much metadata as gRPC takes.
+func (h *Handler) maxHeadBytes() int { return 3*h.KeyBytes + 16<<10 }
 
 // headBytes returns about how much memory a request takes without its body.
 func headBytes(r *http.Request) int {

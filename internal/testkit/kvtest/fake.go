@@ -17,7 +17,7 @@ import (
 // A Fake's limits are the real store's defaults.
 const (
 	MaxKeyBytes   = 4096
-	mostKeyBytes  = 64 << 10 // upper bound on the key size in any store
+	maxKeyBytes   = 64 << 10 // upper bound on the key size in any store
 	MaxValueBytes = 3 << 20
 	MaxRangeKeys  = 10_000
 )
@@ -126,7 +126,7 @@ func fail(op string, err error) error {
 
 // checkKey checks a key that is being read or deleted. It allows longer keys than checkPut, because
 // the key may have been written under a higher limit.
-func checkKey(key string) error { return checkKeyBytes(key, mostKeyBytes) }
+func checkKey(key string) error { return checkKeyBytes(key, maxKeyBytes) }
 
 func checkPut(key string) error { return checkKeyBytes(key, MaxKeyBytes) }
 

@@ -477,7 +477,7 @@ func validation(t *testing.T, s kv.KV) {
 	if _, err = s.Delete(ctx, long); err != nil {
 		t.Errorf("Delete of a long key that does not exist: %v", err)
 	}
-	_, err = s.Get(ctx, string(bytes.Repeat([]byte("k"), mostKeyBytes+1)))
+	_, err = s.Get(ctx, string(bytes.Repeat([]byte("k"), maxKeyBytes+1)))
 	want(t, err, kv.ErrTooLarge)
 	_, err = s.Get(ctx, "k", kv.AtRevision(-1))
 	want(t, err, kv.ErrInvalidArgument)

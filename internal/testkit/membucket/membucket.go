@@ -198,8 +198,8 @@ func (b *Bucket) namesLocked() []string {
 	return b.sorted
 }
 
-// mostToShift keeps many writes in a row cheap.
-const mostToShift = 10_000
+// maxToShift keeps many writes in a row cheap.
+const maxToShift = 10_000
 
 // Write stores an object, or deletes it if content is nil.
 func (b *Bucket) Write(name string, content []byte) {
@@ -207,7 +207,7 @@ func (b *Bucket) Write(name string, content []byte) {
 	defer b.mu.Unlock()
 	switch i, found := slices.BinarySearch(b.sorted, name); {
 	case b.sorted == nil || found == (content != nil):
-	case len(b.sorted) > mostToShift:
+	case len(b.sorted) > maxToShift:
 		b.sorted = nil
 	case found:
 		b.sorted = slices.Delete(b.sorted, i, i+1)

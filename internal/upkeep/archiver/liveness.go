@@ -49,9 +49,9 @@ func putLivenessMarker(ctx context.Context, b *bucket, name string) error {
 
 // listLivenessMarkers returns the names of up to most liveness markers. It has no overall timeout,
 // because the markers pile up in a bucket that refuses deletions.
-func listLivenessMarkers(ctx context.Context, b *bucket, most int) (names []string, err error) {
+func listLivenessMarkers(ctx context.Context, b *bucket, maxCount int) (names []string, err error) {
 	err = b.list(ctx, livenessDir, "", func(o archive.Object) error {
-		if names = append(names, o.Name); len(names) == most {
+		if names = append(names, o.Name); len(names) == maxCount {
 			return errStopListing
 		}
 		return nil

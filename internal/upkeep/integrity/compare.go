@@ -67,7 +67,7 @@ func (r *repeats) begin(generation uint64, electionTimeout time.Duration) bool {
 	if r.attempts.waits() {
 		return false
 	}
-	r.attempts.failed(timeouts.FirstDataRetry.Of(electionTimeout), timeouts.LongestDataRetry.Of(electionTimeout))
+	r.attempts.failed(timeouts.FirstDataRetry.Of(electionTimeout), timeouts.MaxDataRetry.Of(electionTimeout))
 	return true
 }
 

@@ -22,20 +22,20 @@ import (
 const itemCost = 2 << 10
 
 // While a store makes more than busyRevisions changes per second, a pause after each slice lasts
-// busyPause times as long as its hash took, but at most longestPause. The values of a busy store
+// busyPause times as long as its hash took, but at most maxPause. The values of a busy store
 // are rarely cached or close together.
 const (
 	busyRevisions = 2000
 	busyPause     = 40
-	longestPause  = 10 * time.Second
+	maxPause      = 10 * time.Second
 )
 
 // sliceAttempts covers revisions that are compacted before a member reads them.
 const sliceAttempts = 3
 
-// mostNarrowings limits the rounds that one comparison spends on the parts of slices. A damaged key
+// maxNarrowings limits the rounds that one comparison spends on the parts of slices. A damaged key
 // takes up to 20.
-const mostNarrowings = 4096
+const maxNarrowings = 4096
 
 // purpose is what a comparison of the data is made for.
 type purpose uint8
@@ -173,7 +173,7 @@ func (c *comparer) rest(ctx context.Context, w *itemWalk, slice *round, busy boo
 	}
 	cost := slice.own.bytes + slice.own.items*itemCost
 	if c.rate.Wait(ctx, cost) == nil && busy {
-		wait.Pause(ctx, nil, min(busyPause*slice.took, longestPause))
+		wait.Pause(ctx, nil, min(busyPause*slice.took, maxPause))
 	}
 }
 
@@ -213,7 +213,7 @@ func (c *comparer) narrow(ctx context.Context, w *itemWalk, r *round, from, to s
 	}
 	for _, p := range parts {
 		w.narrowings++
-		if w.narrowings > mostNarrowings || ctx.Err() != nil {
+		if w.narrowings > maxNarrowings || ctx.Err() != nil {
 			break
 		}
 		req := sameSubject(r.req)

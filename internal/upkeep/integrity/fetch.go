@@ -24,8 +24,8 @@ const (
 	catchUpRounds = 5
 	// fewEntries is how many entries may be left for the time when nothing else is applied.
 	fewEntries = 16
-	// mostResumptions limits how often a source is asked to continue before the next one is asked.
-	mostResumptions = 3
+	// maxResumptions limits how often a source is asked to continue before the next one is asked.
+	maxResumptions = 3
 )
 
 // replaceState replaces the state with that of the first peer that can send one.
@@ -108,7 +108,7 @@ func (k *Keeper) receive(ctx context.Context, from condition.Peer, applied uint6
 			return err
 		})
 		long := r.brokenAt.Sub(began) > k.cfg.ElectionTimeout
-		if err == nil || !long || resumptions == mostResumptions || wait.Pause(ctx, nil, k.cfg.ElectionTimeout) != nil {
+		if err == nil || !long || resumptions == maxResumptions || wait.Pause(ctx, nil, k.cfg.ElectionTimeout) != nil {
 			return fresh, err
 		}
 	}

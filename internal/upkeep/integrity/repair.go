@@ -206,7 +206,7 @@ func (k *Keeper) ended(e *episode, o outcome) {
 	case errors.Is(o.err, errNotMyTurn):
 		e.attempts.until = time.Now().Add(rand.N(k.cfg.takes(timeouts.TakeTurns)))
 	default:
-		e.attempts.failed(k.cfg.takes(1), k.cfg.takes(timeouts.LongestRepairRetry))
+		e.attempts.failed(k.cfg.takes(1), k.cfg.takes(timeouts.MaxRepairRetry))
 		k.update(func(s *RepairStatus) { s.Err = o.err })
 		k.cfg.Logger.Warn("could not repair this member", "error", o.err, "retry", e.attempts.pause)
 	}
@@ -269,7 +269,7 @@ func (k *Keeper) handOver(ctx context.Context, s *condition.Situation, to condit
 	}
 	if err != nil && s.Grade.MayApply() { // otherwise there are no writes to hold up
 		b := e.handOvers[to.ID]
-		b.failed(k.cfg.takes(timeouts.FirstHandOverRetry), k.cfg.takes(timeouts.LongestHandOverRetry))
+		b.failed(k.cfg.takes(timeouts.FirstHandOverRetry), k.cfg.takes(timeouts.MaxHandOverRetry))
 		e.handOvers[to.ID] = b
 	}
 }

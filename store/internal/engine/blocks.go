@@ -15,7 +15,7 @@ import (
 // twice, and the collection of garbage would fill the cache with history that no caller reads.
 type blockCache struct {
 	*pebble.Cache
-	least    int64 // for blocks
+	minBytes int64 // for blocks
 	memTable int64 // the size of a full one
 	quarter  int64 // of Options.CacheBytes
 	usual    int64 // the most that is in use, unless the essential blocks need more
@@ -36,7 +36,7 @@ type BlockDemand struct {
 func newBlockCache(o *Options) *blockCache {
 	c := &blockCache{memTable: o.MemTableBytes, quarter: o.CacheBytes / 4, release: func() {}}
 	// The cache has four shards for each processor, and a block must fit into its shard.
-	c.least = max(16<<20, int64(runtime.GOMAXPROCS(0))*4<<20)
+	c.minBytes = max(16<<20, int64(runtime.GOMAXPROCS(0))*4<<20)
 	c.usual = min(c.quarter, max(16<<20, o.CacheBytes/8)+2*c.memTable)
 	c.usual = max(c.usual, min(o.CacheBytes/2, 3*c.memTable+4<<20))
 	c.Cache = pebble.NewCache(max(c.usual, 2*c.memTable+c.quarter))
@@ -78,7 +78,7 @@ func (c *blockCache) noteWritten(bytes int64) {
 
 func (c *blockCache) resize() {
 	const mib = 1 << 20 // the unit of the size, so that it changes rarely
-	useful := c.least + (c.demand.Useful+c.memTables(3))/mib*mib
+	useful := c.minBytes + (c.demand.Useful+c.memTables(3))/mib*mib
 	essential := (min(c.demand.Essential+mib, c.quarter) + c.memTables(2)) / mib * mib
 	size := max(min(useful, c.usual), essential)
 	if size != c.size {

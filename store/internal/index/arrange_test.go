@@ -32,7 +32,7 @@ func TestBestMerge(t *testing.T) {
 // TestMergesAreFew adds 20 GB of runs, at once or one by one, and counts the runs and the copies.
 func TestMergesAreFew(t *testing.T) {
 	const run, runs = 32 * mb, 640
-	for _, c := range []struct{ atOnce, mostRuns, mostCopies int }{{runs, 4, 2}, {1, 13, 4}} {
+	for _, c := range []struct{ atOnce, maxRuns, maxCopies int }{{runs, 4, 2}, {1, 13, 4}} {
 		var sizes []int64
 		copied := int64(0)
 		for range runs / c.atOnce {
@@ -48,11 +48,11 @@ func TestMergesAreFew(t *testing.T) {
 				}
 				sizes, copied = slices.Replace(sizes, from, to, sum), copied+sum
 			}
-			if len(sizes) > c.mostRuns {
+			if len(sizes) > c.maxRuns {
 				t.Fatalf("with %d at once, there are the runs %v", c.atOnce, sizes)
 			}
 		}
-		if copies := int(math.Ceil(float64(copied) / (run * runs))); copies > c.mostCopies {
+		if copies := int(math.Ceil(float64(copied) / (run * runs))); copies > c.maxCopies {
 			t.Errorf("with %d at once, merges copy each value %d times", c.atOnce, copies)
 		}
 	}
@@ -73,7 +73,7 @@ func TestNextToGather(t *testing.T) {
 	}{
 		{"few", tables(7, 1000), 0, 0},
 		{"many", tables(9, 1000), 0, 91},
-		{"too many", tables(99, 1000), 0, 10*mostGathered + 1},
+		{"too many", tables(99, 1000), 0, 10*maxGathered + 1},
 		{"already tried", tables(9, 1000), 91, 0},
 		{"as large as a compaction makes them", tables(9, 2*splitTable), 0, 0},
 	} {

@@ -25,9 +25,9 @@ type Found struct {
 	More     bool        // whether the range may have more items
 }
 
-// mostIdleSteps limits how many empty ranges and newer keys a scan passes while the index is
+// maxIdleSteps limits how many empty ranges and newer keys a scan passes while the index is
 // locked. The scan of the index rows that follows merges the empty ranges.
-const mostIdleSteps = 64
+const maxIdleSteps = 64
 
 // ScanCached returns a page of r without reading from the disk. ok is false if the answer is not in
 // memory, has a value above maxValue bytes, or the revision is outside the history. The caller owns the items.
@@ -62,7 +62,7 @@ func (m *memory) collect(refs []reference, rest row.Span, p Page, maxValue int) 
 	full := false
 	for !rest.Empty() {
 		c := m.rangeAt(rest, p.Reverse, rev)
-		if c == nil || idleSteps > mostIdleSteps {
+		if c == nil || idleSteps > maxIdleSteps {
 			return refs, true, full
 		}
 		keys := c.keys[m.below(c, rest.Lower):m.below(c, rest.Upper)]

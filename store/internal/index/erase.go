@@ -124,7 +124,7 @@ func (x *Index) rewriteNext(pace *pacer, next *uint64, last uint64) (bool, error
 		if p.gone == 0 || p.next <= *next || max(p.first, *next) > last {
 			continue
 		}
-		if err := x.room().sparesWriters(min(p.live(), mostUnflushed)); err != nil { // a merge frees its input as it goes
+		if err := x.room().sparesWriters(min(p.live(), maxUnflushed)); err != nil { // a merge frees its input as it goes
 			return false, err
 		}
 		if err := x.replace(pace, &p, edge, &steps); err != nil {

@@ -16,12 +16,12 @@ const (
 	// A large page is cached in parts of these sizes, because the index is locked meanwhile.
 	partItems = 2048
 	partBytes = 1 << 20
-	// mostUnlisted is how many other keys may have changed since a page's revision for its range to
+	// maxUnlisted is how many other keys may have changed since a page's revision for its range to
 	// be cached.
-	mostUnlisted = 64
-	// mostBirths is how many keys may be created during a scan, anywhere, for its range to be
+	maxUnlisted = 64
+	// maxBirths is how many keys may be created during a scan, anywhere, for its range to be
 	// cached.
-	mostBirths = 16 << 10
+	maxBirths = 16 << 10
 )
 
 // A Filler follows the scan of one page. A nil Filler caches nothing.
@@ -64,7 +64,7 @@ func (f *Filler) Added(newest *row.Version) {
 
 // Skipped notes a key that does not exist at the page's revision, but has changed since.
 func (f *Filler) Skipped(key []byte) {
-	if f != nil && len(f.unlisted) <= mostUnlisted {
+	if f != nil && len(f.unlisted) <= maxUnlisted {
 		f.unlisted = append(f.unlisted, string(key))
 	}
 }
@@ -196,7 +196,7 @@ func (f *Filler) addItems(c *cachedRange, items []kv.Item, versions []row.Versio
 // whether it knows them all.
 func (f *Filler) addUnlisted(c *cachedRange) bool {
 	m := &f.x.mu
-	if m.births.before-f.births.before > mostBirths {
+	if m.births.before-f.births.before > maxBirths {
 		return false
 	}
 	for b := f.births; b != nil; b = b.next {
@@ -206,7 +206,7 @@ func (f *Filler) addUnlisted(c *cachedRange) bool {
 			}
 		}
 	}
-	if len(f.unlisted) > mostUnlisted {
+	if len(f.unlisted) > maxUnlisted {
 		return false
 	}
 	for _, key := range f.unlisted {

@@ -99,12 +99,12 @@ func (c *census) create(hash uint64) {
 // rebuildDue reports whether the Bloom filter should be rebuilt. The changes since the last rebuild
 // are then a fixed share of all keys, so the amortized cost for each change is only a few steps.
 // Fewer than least keys are not worth a rebuild.
-func (c *census) rebuildDue(least int) bool {
+func (c *census) rebuildDue(minimum int) bool {
 	keys := c.rows + c.created
 	if c.filter == nil {
-		return keys >= least
+		return keys >= minimum
 	}
-	return c.filterOverfull() || c.deleted >= max(least, keys/4)
+	return c.filterOverfull() || c.deleted >= max(minimum, keys/4)
 }
 
 // filterOverfull reports whether the Bloom filter holds so many keys that it gives too many false

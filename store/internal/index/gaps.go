@@ -103,7 +103,7 @@ func (l *gaps) insert(g gap) {
 	l.tree = l.tree.with(&gapNode{gap: g, priority: uint32(l.rng.Uint64()), commonPrefix: int32(g.commonPrefixLen())})
 	l.count(&g, g.size())
 	for l.bytes > l.limit || l.zeroWeightBytes > max(l.limit/64, 4<<10) {
-		l.remove(l.tree.leastUseful)
+		l.remove(l.tree.minUseful)
 	}
 }
 

@@ -8,7 +8,7 @@ import "github.com/replkv/replkv/store/internal/row"
 type gapNode struct {
 	gap
 	left, right  *gapNode
-	leastUseful  *gapNode // the next gap to evict in this subtree
+	minUseful    *gapNode // the next gap to evict in this subtree
 	priority     uint32   // at least as high as all priorities in the subtree
 	commonPrefix int32    // caches gap.commonPrefixLen()
 }
@@ -25,12 +25,12 @@ func (t *gapNode) lessUseful(o *gapNode) bool {
 	return t.priority < o.priority
 }
 
-// update recomputes t.leastUseful from the node's children, and returns the node.
+// update recomputes t.minUseful from the node's children, and returns the node.
 func (t *gapNode) update() *gapNode {
-	t.leastUseful = t
+	t.minUseful = t
 	for _, side := range [...]*gapNode{t.left, t.right} {
-		if side != nil && side.leastUseful.lessUseful(t.leastUseful) {
-			t.leastUseful = side.leastUseful
+		if side != nil && side.minUseful.lessUseful(t.minUseful) {
+			t.minUseful = side.minUseful
 		}
 	}
 	return t

@@ -160,9 +160,9 @@ func (c *gcPlanner) next(compacted []piece, recent int64, files engine.Usage) (g
 	shrink := min(1, max(1.0/16, float64(files.Changes-files.Obsolete)/float64(rows+1)))
 	onDisk := func(n int64) int64 { return int64(float64(n) * shrink) }
 
-	var mostProfitable, leastKnown, mostScattered bestCandidate
+	var maxProfitable, minKnown, maxScattered bestCandidate
 	if !c.compacted {
-		mostProfitable.offer(nil, float64(files.Obsolete)/float64(files.Compactable+stepOverheadBytes))
+		maxProfitable.offer(nil, float64(files.Obsolete)/float64(files.Compactable+stepOverheadBytes))
 	}
 	live := onDisk(recent)
 	garbage := files.Obsolete
@@ -170,33 +170,33 @@ func (c *gcPlanner) next(compacted []piece, recent int64, files engine.Usage) (g
 	smallFiles := 0
 	for i := range compacted {
 		p := &compacted[i]
-		likely, most := p.goneBytes()
+		likely, upperBound := p.goneBytes()
 		kept, freed := onDisk(p.size()-likely), onDisk(likely)+p.wastedBytes
 		live += kept
 		garbage += freed
-		uncertain += onDisk(most - likely)
+		uncertain += onDisk(upperBound - likely)
 		smallFiles += p.smallFiles
-		leastKnown.offer(p, float64(most-likely))
+		minKnown.offer(p, float64(upperBound-likely))
 		if !c.rewritten[p.first] {
-			mostProfitable.offer(p, float64(freed)/float64(kept+stepOverheadBytes))
+			maxProfitable.offer(p, float64(freed)/float64(kept+stepOverheadBytes))
 			if kept <= c.tidyBudget {
-				mostScattered.offer(p, float64(p.smallFiles-2))
+				maxScattered.offer(p, float64(p.smallFiles-2))
 			}
 		}
 	}
 	tooMuch := func(n int64) bool { return n > c.slack && n*(c.part-1) > live-(n-garbage) }
 	switch {
-	case mostProfitable.score > 0 && tooMuch(garbage+garbage/16):
+	case maxProfitable.score > 0 && tooMuch(garbage+garbage/16):
 		// With the margin of 1/16, segments whose changes have similar sizes are rewritten without
 		// being measured first.
-		return c.chooseStep(mostProfitable.piece)
-	case leastKnown.score > 0 && c.measureBudget > 0 && tooMuch(garbage+uncertain):
-		c.measureBudget -= min(leastKnown.piece.changes, c.segmentChanges) // measuring a sorted run reads only its samples
-		return stepMeasure, leastKnown.piece
+		return c.chooseStep(maxProfitable.piece)
+	case minKnown.score > 0 && c.measureBudget > 0 && tooMuch(garbage+uncertain):
+		c.measureBudget -= min(minKnown.piece.changes, c.segmentChanges) // measuring a sorted run reads only its samples
+		return stepMeasure, minKnown.piece
 	case !c.compacted && files.Compactable <= c.tidyBudget && int64(files.SmallTables) > toleratedSmallFiles+files.Compactable/stepOverheadBytes:
 		return c.chooseStep(nil)
-	case mostScattered.score > 0 && int64(smallFiles-2*len(compacted)) > toleratedSmallFiles+mostScattered.piece.size()/stepOverheadBytes:
-		return c.chooseStep(mostScattered.piece)
+	case maxScattered.score > 0 && int64(smallFiles-2*len(compacted)) > toleratedSmallFiles+maxScattered.piece.size()/stepOverheadBytes:
+		return c.chooseStep(maxScattered.piece)
 	}
 	if p := nextToGather(files.Kept, c.gathered); p != nil {
 		c.gathered = p.next
@@ -210,7 +210,7 @@ const (
 	// this size together would not produce larger ones.
 	splitTable = 128 << 10
 	// These limit how many small tables one stepGather copies into one.
-	minGatheredTables, mostGathered = 8, 32
+	minGatheredTables, maxGathered = 8, 32
 )
 
 // nextToGather returns a range of revisions, from first on, whose small Pebble tables should be
@@ -219,7 +219,7 @@ const (
 func nextToGather(kept []engine.KeptTable, first uint64) *piece {
 	small := func(t engine.KeptTable) bool { return t.First >= first && t.Bytes < splitTable }
 	for from, to := 0, 0; from < len(kept); from = to + 1 {
-		for to = from; to < min(len(kept), from+mostGathered) && small(kept[to]); {
+		for to = from; to < min(len(kept), from+maxGathered) && small(kept[to]); {
 			to++
 		}
 		if to-from >= minGatheredTables {

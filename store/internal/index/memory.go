@@ -273,13 +273,13 @@ func (m *memory) block(n int) []byte {
 	return make([]byte, max(n, min(m.limit/8, blockBytes)))
 }
 
-// tidy makes room if the memory is full or young has more than mostKeys keys, by dropping keys that have not been used
+// tidy makes room if the memory is full or young has more than maxKeys keys, by dropping keys that have not been used
 // recently. It also drops old if young contains nearly all of its keys. No record may be marked as changed when tidy
 // is called. The caller must free the returned blocks, preferably without holding a lock, because
 // this takes 50 ms for a gigabyte.
-func (m *memory) tidy(mostKeys int) (unused blocks) {
+func (m *memory) tidy(maxKeys int) (unused blocks) {
 	switch {
-	case m.full() || len(m.young.places) > mostKeys:
+	case m.full() || len(m.young.places) > maxKeys:
 		unused = m.allocated.take(m.free) // blocks that young did not need
 		m.free, m.overflowed = m.old.blocks, m.overflowed || m.full()
 		m.old, m.young = m.young, generation{places: map[uint64]place{}, number: m.young.number + 1}

@@ -15,19 +15,19 @@ func radixSort(list []uint64) {
 		slices.Sort(list)
 		return
 	}
-	least := slices.Min(list)
-	span := slices.Max(list) - least
+	lowest := slices.Min(list)
+	span := slices.Max(list) - lowest
 	from, to := list, make([]uint64, len(list))
 	for shift := 0; span>>shift > 0; shift += digitBits {
 		var next [digits + 1]int // where the next number with each digit goes
 		for _, n := range from {
-			next[(n-least)>>shift%digits+1]++
+			next[(n-lowest)>>shift%digits+1]++
 		}
 		for d := range digits {
 			next[d+1] += next[d]
 		}
 		for _, n := range from {
-			d := (n - least) >> shift % digits
+			d := (n - lowest) >> shift % digits
 			to[next[d]] = n
 			next[d]++
 		}

@@ -34,8 +34,8 @@ const (
 	// others. A range that grows to twice as many is dropped, so that one scan does not slow down a
 	// later import.
 	rangeKeys = 256
-	// mostAbsorbed is how many ranges are removed for a new one while the index is locked.
-	mostAbsorbed = 1024
+	// maxAbsorbed is how many ranges are removed for a new one while the index is locked.
+	maxAbsorbed = 1024
 	// spareRanges is by how many the ranges of a generation may outnumber the keys in memory.
 	spareRanges = 4096
 )
@@ -177,7 +177,7 @@ func (m *memory) addRange(c cachedRange, again bool) {
 		set.clear()
 	}
 	scanned := c.Span
-	for range mostAbsorbed {
+	for range maxAbsorbed {
 		other := set.touching(scanned)
 		if other == nil {
 			m.insertParts(set, c)

@@ -61,10 +61,10 @@ type recentPages struct {
 }
 
 const (
-	// A page counts as at least leastPageBytes, and mostRecentPages are kept, so that their marks
+	// A page counts as at least minPageBytes, and maxRecentPages are kept, so that their marks
 	// take little memory.
-	leastPageBytes  = 1 << 10
-	mostRecentPages = 64 << 10
+	minPageBytes   = 1 << 10
+	maxRecentPages = 64 << 10
 )
 
 // note records a page that would take so many bytes of the memory, and reports whether it is read
@@ -78,11 +78,11 @@ func (r *recentPages) note(mark pageMark, bytes, limit int) (again bool) {
 		return true
 	}
 	if !known {
-		if r.starts == nil || r.bytes >= limit+limit/2 || len(r.starts) >= mostRecentPages {
+		if r.starts == nil || r.bytes >= limit+limit/2 || len(r.starts) >= maxRecentPages {
 			r.starts = map[uint64]pageStart{}
 			r.bytes = 0
 		}
-		r.bytes += max(bytes, leastPageBytes)
+		r.bytes += max(bytes, minPageBytes)
 	}
 	r.starts[mark.hash] = mark.pageStart
 	return false

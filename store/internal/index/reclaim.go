@@ -97,7 +97,7 @@ func (x *Index) collect(ctx context.Context, part, mergeSteps int) error {
 			return err
 		}
 		files.Obsolete += x.dropped
-		if c.tidyBudget = x.room().budget(toTidy); c.tidyBudget < mostGathered*splitTable {
+		if c.tidyBudget = x.room().budget(toTidy); c.tidyBudget < maxGathered*splitTable {
 			files.Kept = nil
 		}
 		switch step, p := c.next(settled, recent, files); step {
@@ -118,8 +118,8 @@ func (x *Index) collect(ctx context.Context, part, mergeSteps int) error {
 	}
 }
 
-// mostUnflushed is two memtables of the largest default size.
-const mostUnflushed = 64 << 20
+// maxUnflushed is two memtables of the largest default size.
+const maxUnflushed = 64 << 20
 
 // replace copies the needed changes of a segment, and frees its old files. So the free space that
 // collect needs does not grow with the state. See finishMerge for steps.
@@ -127,7 +127,7 @@ func (x *Index) replace(pace *pacer, p *piece, edge uint64, steps *int) error {
 	if p.moved {
 		return x.replaceRun(pace, p, steps)
 	}
-	if x.room().mayFree(p.size()+mostUnflushed) != nil { // the memtables are written with the copy, so they must count
+	if x.room().mayFree(p.size()+maxUnflushed) != nil { // the memtables are written with the copy, so they must count
 		if err := x.eng.Flush(); err != nil {
 			return err
 		}

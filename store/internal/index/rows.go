@@ -99,14 +99,14 @@ func (x *Index) beginScan(w *indexScan) error {
 
 // beginScanLocked does the work of beginScan. It returns false if more than most keys in the range
 // are waiting for their index rows.
-func (x *Index) beginScanLocked(w *indexScan, most int) (ok bool, err error) {
+func (x *Index) beginScanLocked(w *indexScan, maxCount int) (ok bool, err error) {
 	if x.eng.HasFailed() {
 		// A failed write may have lost index rows that are no longer marked as waiting.
 		return false, x.eng.Failure()
 	}
 	x.mu.RLock()
 	w.createdSince = x.mu.births
-	w.waiting, ok, err = x.mu.waitingKeys(w.Span, most)
+	w.waiting, ok, err = x.mu.waitingKeys(w.Span, maxCount)
 	n := len(x.mu.changed)
 	x.mu.RUnlock()
 	if !ok || err != nil {
@@ -123,7 +123,7 @@ func (x *Index) beginScanLocked(w *indexScan, most int) (ok bool, err error) {
 
 // waitingKeys returns the changed keys in s whose index rows have not been written. ok is false if
 // there are more than most.
-func (m *memory) waitingKeys(s row.Span, most int) (keys []row.KeyVersion, ok bool, err error) {
+func (m *memory) waitingKeys(s row.Span, maxCount int) (keys []row.KeyVersion, ok bool, err error) {
 	var copies []byte
 	for _, p := range m.changed {
 		r := m.young.record(p)
@@ -131,7 +131,7 @@ func (m *memory) waitingKeys(s row.Span, most int) (keys []row.KeyVersion, ok bo
 			continue
 		}
 		v, err := r.version()
-		if err != nil || len(keys) == most {
+		if err != nil || len(keys) == maxCount {
 			return nil, false, err
 		}
 		copies = append(copies, r.key()...)
@@ -183,10 +183,10 @@ func (x *Index) writeStep(end bool) (more bool, err error) {
 	x.mu.replay = 0
 	// A deleted key stays in the cache after its history has been garbage-collected. Without this
 	// limit, a queue would fill the cache with such keys.
-	mostKeys := x.sizes.rowsPerWrite + 2*x.mu.segments.needed()
+	maxKeys := x.sizes.rowsPerWrite + 2*x.mu.segments.needed()
 	// Evicting the old generation is safe, because an earlier call has written the index rows of
 	// all its keys.
-	unused := x.mu.tidy(mostKeys)
+	unused := x.mu.tidy(maxKeys)
 	segments := x.mu.segments.take()
 	x.mu.Unlock()
 	unused.free()

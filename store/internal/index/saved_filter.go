@@ -83,7 +83,7 @@ var errSavedFilterTooOld = errors.New("too many changes follow the memo")
 // after revision rev. That finds all of them, because a key with an index row either still has its
 // newest change, or is listed as deleted. It reads no value files.
 func (x *Index) addKeysChangedAfter(c *census, rev uint64) (err error) {
-	most := 4 * x.sizes.maxUnsavedChanges(c.savedKeys) // allow more, because the filter is not saved while it is being rebuilt
+	maxCount := 4 * x.sizes.maxUnsavedChanges(c.savedKeys) // allow more, because the filter is not saved while it is being rebuilt
 	spans := [][2][]byte{{row.NumberKey(row.SpaceChange, rev+1), {row.SpaceChange + 1}}, {row.NumberKey(row.SpaceDeleted, rev+1), {row.SpaceDeleted + 1}}}
 	l := x.layout.Load()
 	for _, run := range append([]row.Run{l.Merge}, l.Runs...) {
@@ -102,7 +102,7 @@ func (x *Index) addKeysChangedAfter(c *census, rev uint64) (err error) {
 			} else {
 				c.unsaved++
 			}
-			if c.unsaved > most {
+			if c.unsaved > maxCount {
 				return errSavedFilterTooOld
 			}
 		}

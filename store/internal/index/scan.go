@@ -301,10 +301,10 @@ func (w *indexScan) finishCandidate() {
 // addGap caches a key range as empty, except for createdKeys and the keys that have been created
 // since the list node since. It does nothing if more than most keys have been created, so that it
 // never takes longer than scanning the range did.
-func (x *Index) addGap(g gap, createdKeys []string, since *births, most int) {
+func (x *Index) addGap(g gap, createdKeys []string, since *births, maxCount int) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.mu.births.before-since.before > most {
+	if x.mu.births.before-since.before > maxCount {
 		return
 	}
 	for b := since; b != nil; b = b.next {

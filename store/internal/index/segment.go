@@ -64,7 +64,7 @@ func (s *segment) size() int64 { return int64(s.bytes) + rowBytes*int64(s.change
 // goneBytes returns the size of the changes that are gone. A list does not say how large its changes
 // are. So likely assumes that those since the last measurement have the average size, and most that they
 // have the largest.
-func (s *segment) goneBytes() (likely, most int64) {
+func (s *segment) goneBytes() (likely, upperBound int64) {
 	known, n := s.measured.bytes, int64(s.gone-s.measured.gone)
 	if n == 0 {
 		return known, known

@@ -145,13 +145,13 @@ func (s *site) callPerson(quiet time.Duration) bool {
 	return false
 }
 
-// mostHelps ends a life in which a remedy does not work, and is asked for again and again.
-const mostHelps = 5
+// maxHelps ends a life in which a remedy does not work, and is asked for again and again.
+const maxHelps = 5
 
 func (s *site) help(one situation, m *machine) {
 	s.Note("a person is needed: %s (docs/%s)", one.name, one.page)
 	s.Count(PersonPrefix + one.name)
-	if s.helps++; s.helps > mostHelps {
+	if s.helps++; s.helps > maxHelps {
 		s.abort("the manual's remedy does not help", "%s%s", one.name, describe(s.machines))
 	}
 	one.remedy(s, m)

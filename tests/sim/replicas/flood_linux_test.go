@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	leastRate = 1000 // acknowledged writes a second, on average over a rollout
+	minRate   = 1000 // acknowledged writes a second, on average over a rollout
 	aimedRate = 1200
 	writers   = 64
 )
@@ -44,13 +44,13 @@ func (a *app) flood() (finish func()) {
 		var rate float64
 		err := cluster.Poll(patience, func() bool {
 			rate = float64(done.Load()) / time.Since(began).Seconds()
-			return rate >= leastRate
+			return rate >= minRate
 		})
 		cancel()
 		wg.Wait()
 		a.t.Logf("the rollout took %v, at %.0f writes a second", time.Since(began).Round(100*time.Millisecond), rate)
 		if err != nil {
-			a.t.Fatalf("want at least %d writes a second", leastRate)
+			a.t.Fatalf("want at least %d writes a second", minRate)
 		}
 		for item, err := range a.serves(0).client.Scan(a.t.Context(), kv.Prefix(prefix)) {
 			a.check(err)

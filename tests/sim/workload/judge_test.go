@@ -60,7 +60,7 @@ func reporting(found *strings.Builder, p *past) *Load {
 func planted(p *past, ops []Op) string {
 	var found strings.Builder
 	r := reporting(&found, p)
-	r.acknowledged = leastLoad
+	r.acknowledged = minLoad
 	for i := range ops {
 		o := ops[i]
 		o.Outcome = replkv.OutcomeOf(o.Err)

@@ -177,15 +177,15 @@ func (r *Load) Run(ctx context.Context, faults func()) {
 	r.acknowledged = r.hist.known() - before + int(r.leaseCalls.Load())
 }
 
-// longestPause is how many election timeouts writes may pause for while the members replace a
+// maxPause is how many election timeouts writes may pause for while the members replace a
 // leader (docs/performance.md).
-const longestPause = 20
+const maxPause = 20
 
 // WriteEverywhere checks that every member accepts a write while there is no fault. The members may
 // still be replacing a leader that the last fault has slowed down, so all writes together get the
 // time for that.
 func (r *Load) WriteEverywhere(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, longestPause*r.cfg.ElectionTimeout)
+	ctx, cancel := context.WithTimeout(ctx, maxPause*r.cfg.ElectionTimeout)
 	defer cancel()
 	for _, i := range r.cfg.Cluster.Up() {
 		db, id := r.cfg.Cluster.Member(i)
@@ -218,11 +218,11 @@ func (r *Load) Abandon() {
 	}
 }
 
-// leastLoad is the minimum number of operations that must be acknowledged during the faults. With
+// minLoad is the minimum number of operations that must be acknowledged during the faults. With
 // fewer, the run proves nothing. Each client makes one call before the first fault, but it may time
 // out before the response arrives. A run whose clients mostly sleep while they hold a lease may
 // have fewer than ten.
-const leastLoad = 3
+const minLoad = 3
 
 // Check examines what was recorded. It takes real time, so call it outside of a synctest bubble.
 func (r *Load) Check() {
@@ -252,8 +252,8 @@ func (r *Load) Check() {
 	for _, w := range r.work {
 		w.check(r)
 	}
-	if r.acknowledged < leastLoad {
-		r.fail("%d calls were acknowledged during the faults, want at least %d", r.acknowledged, leastLoad)
+	if r.acknowledged < minLoad {
+		r.fail("%d calls were acknowledged during the faults, want at least %d", r.acknowledged, minLoad)
 	}
 }
 

@@ -94,7 +94,7 @@ func (s *Store) FindImported(ctx context.Context, keys []string) error {
 		}
 	}
 	for _, key := range keys {
-		if _, exists := longestMatch(s.indexes, key); !exists && inventory.IsListKey(key) {
+		if _, exists := maxMatch(s.indexes, key); !exists && inventory.IsListKey(key) {
 			s.brought[key] = true
 		}
 	}
@@ -104,7 +104,7 @@ func (s *Store) FindImported(ctx context.Context, keys []string) error {
 // Superseded reports whether an import must leave out a key, because it belongs to indexes that
 // exist already. Older rows, or an older list, would hide the marks and the later writes.
 func (s *Store) Superseded(key string) bool {
-	t, found := longestMatch(s.indexes, key)
+	t, found := maxMatch(s.indexes, key)
 	return found && !t.Unique
 }
 
@@ -116,11 +116,11 @@ func (s *Store) IsRecord(key string) bool {
 
 // tableOf returns the table that has key as a record.
 func (s *Store) tableOf(key string) (inventory.Table, bool) {
-	t, found := longestMatch(s.tables, key)
+	t, found := maxMatch(s.tables, key)
 	return t, found && key != t.Prefix
 }
 
-func longestMatch(byPrefix map[string]inventory.Table, key string) (inventory.Table, bool) {
+func maxMatch(byPrefix map[string]inventory.Table, key string) (inventory.Table, bool) {
 	for end := len(key); end > 0 && len(byPrefix) > 0; end-- {
 		if t, found := byPrefix[key[:end]]; found {
 			return t, true
@@ -229,7 +229,7 @@ func (s *Store) writesOf(ops []kv.Op) (writes []write) {
 		default:
 			if t, found := s.tableOf(key); found {
 				writes = append(writes, write{op: op, table: t, keys: op.Range})
-			} else if t, found := longestMatch(s.indexes, key); found {
+			} else if t, found := maxMatch(s.indexes, key); found {
 				writes = append(writes, write{op: op, table: t, keys: op.Range, ofIndex: true})
 			}
 		}

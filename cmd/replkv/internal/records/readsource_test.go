@@ -31,10 +31,10 @@ func TestCostOfReading(t *testing.T) {
 	large := strings.Replace(indentedRecord, "YWJj", strings.Repeat("A", size), 1)
 	open := strings.Repeat("[", size)
 	for name, c := range map[string]struct {
-		format    Format
-		text      string
-		valid     bool
-		mostBytes uint64
+		format   Format
+		text     string
+		valid    bool
+		maxBytes uint64
 	}{
 		"a large object":  {FormatOwn, large, true, 32 * size},
 		"a large element": {FormatOwn, "[" + large + "]", true, 32 * size},
@@ -50,8 +50,8 @@ func TestCostOfReading(t *testing.T) {
 			valid = err == nil
 		}
 		runtime.ReadMemStats(&after)
-		if n := after.TotalAlloc - before.TotalAlloc; n > c.mostBytes || valid != c.valid {
-			t.Errorf("%s: valid = %v after allocating %d bytes; want %v and at most %d", name, valid, n, c.valid, c.mostBytes)
+		if n := after.TotalAlloc - before.TotalAlloc; n > c.maxBytes || valid != c.valid {
+			t.Errorf("%s: valid = %v after allocating %d bytes; want %v and at most %d", name, valid, n, c.valid, c.maxBytes)
 		}
 	}
 }
