@@ -126,7 +126,7 @@ func (db *DB) reportQuota(exceeded bool, stateBytes int64) {
 
 // observer passes on what the consensus node sees.
 type observer struct {
-	group   *membership.Group
+	members *membership.Manager
 	leases  *lease.Leases
 	feeds   *transfer.Feeds
 	events  *events
@@ -143,7 +143,7 @@ func (o observer) Looked() {
 }
 
 func (o observer) Elected(e consensus.Election, again bool) {
-	o.group.Elected()
+	o.members.Elected()
 	if e.LeaderID != "" && !again {
 		o.counts.leaderChanges.Add(1)
 		o.log.Info("new leader", "leader", e.LeaderID, "term", e.Term, "why", e.Reason)
@@ -154,10 +154,10 @@ func (o observer) Elected(e consensus.Election, again bool) {
 
 func (o observer) Matched(id string, matched, last uint64) {
 	o.feeds.Matched(id, matched)
-	o.group.Matched(id, matched, last)
+	o.members.Matched(id, matched, last)
 }
 
-func (o observer) Full(id string)                     { o.group.Full(id) }
-func (o observer) Reached(id string, err error)       { o.group.Reached(id, err) }
+func (o observer) Full(id string)                     { o.members.Full(id) }
+func (o observer) Reached(id string, err error)       { o.members.Reached(id, err) }
 func (o observer) Stored(began time.Time)             { o.counts.syncLatency.Since(began) }
 func (o observer) Stalled(d time.Duration, over bool) { o.events.stall(StallEvent{For: d, Over: over}) }

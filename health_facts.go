@@ -50,9 +50,9 @@ func (db *DB) addLeaderFacts(f *health.Facts, s *Status) {
 	}
 	report := db.node.LeaderReport()
 	if s.Role == "leader" {
-		report = consensus.LeaderReport{Condition: db.condition()}
+		report = consensus.LeaderReport{ProbeReply: db.probeReply()}
 	}
-	code := report.Condition.ProblemCode
+	code := report.ProbeReply.ProblemCode
 	problem := health.Problem{Kind: health.ProblemKind(code.GetKind()), Member: code.GetMember(), Text: report.Problem}
 	f.Leader = health.Leader{
 		ID:      s.LeaderID,
@@ -94,7 +94,7 @@ func (db *DB) addArchiveFacts(f *health.Facts, s *Status) {
 		Lag:      s.Archive.Lag,
 		MaxLoss:  db.cfg.Archive.MaxLoss,
 		Err:      s.Archive.Err,
-		Restores: db.cfg.revives(),
+		Restores: db.cfg.autoRestores(),
 	}
 	if db.uploader != nil {
 		r := db.uploader.Report()
@@ -109,18 +109,18 @@ func (db *DB) addArchiveFacts(f *health.Facts, s *Status) {
 
 // addMembershipFacts adds how far this member has come in joining or leaving its cluster.
 func (db *DB) addMembershipFacts(f *health.Facts) {
-	place := db.group.Report()
+	place := db.members.Report()
 	if len(f.Members) == 0 {
 		f.NotJoined = db.calls.NoLeader()
 		f.Refused = place.Refused
 	}
 	f.JoinsByItself = db.cfg.Secret != "" || db.cfg.waits() || db.cfg.Voters > 0
 	f.Pending = place.Pending
-	f.OldFormat = db.group.CheckFormat()
+	f.OldFormat = db.members.CheckFormat()
 	f.Unlocated = place.Unlocated
 	f.Held = place.Held
 	f.Stopping = place.Stopping
-	f.Managed = db.group.Wanted() > 0
+	f.Managed = db.members.Wanted() > 0
 	f.Foreign = place.Foreign
 	f.Rivals = place.Rivals
 }
@@ -140,7 +140,7 @@ func (db *DB) addNetworkFacts(f *health.Facts) {
 func (db *DB) peerFacts(members []raft.Server) []health.Peer {
 	out := make([]health.Peer, len(members))
 	for i, m := range members {
-		p := db.group.Peer(string(m.ID))
+		p := db.members.Peer(string(m.ID))
 		row, _ := db.state.Member(string(m.ID))
 		out[i] = health.Peer{
 			ID:      string(m.ID),
@@ -154,9 +154,9 @@ func (db *DB) peerFacts(members []raft.Server) []health.Peer {
 	return out
 }
 
-// condition returns this member's answer to a probe.
-func (db *DB) condition() transport.Condition {
-	c := db.node.Condition()
+// probeReply returns this member's answer to a probe.
+func (db *DB) probeReply() transport.ProbeReply {
+	c := db.node.ProbeReply()
 	if _, _, self := db.node.Leader(); !self {
 		// Only a member that takes this one for the leader reads this. A nonvoter may do so for
 		// three election timeouts.
@@ -173,12 +173,12 @@ func (db *DB) condition() transport.Condition {
 		Damaged:         db.scrubStatus().Damage != nil,
 		Sending:         c.Sending > 0,
 		SlowCommits:     db.node.SlowCommits(),
-		Wanted:          db.group.Wanted(),
-		CrowdedZone:     db.group.CrowdedZone(),
+		Wanted:          db.members.Wanted(),
+		CrowdedZone:     db.members.CrowdedZone(),
 		ExpiryDelay:     db.leases.Delay(),
 		BytesFrom:       db.dir.Log.BytesFrom,
 	}
-	l.NoMajority = db.group.CheckMajority() != nil
+	l.NoMajority = db.members.CheckMajority() != nil
 	l.Refusal = db.archiveRefusal()
 	grade, _ := db.dir.Grade()
 	problem, down := l.Report()

@@ -101,10 +101,10 @@ func (db *DB) leaseState(ctx context.Context, name string, id LeaseID, keepAlive
 	}
 	limit := db.calls.Limit(ctx)
 	if err == nil {
-		err = db.group.AwaitMajority(ctx, limit)
+		err = db.members.AwaitMajority(ctx, limit)
 	}
 	if err == nil && keepAlive { // a holder of a lock must not go on beside that of another cluster
-		err = db.group.CheckRivals(ctx)
+		err = db.members.CheckRivals(ctx)
 	}
 	if err != nil {
 		return lease.State{}, db.calls.Wrap(name, OutcomeNotDone, err)
@@ -113,7 +113,7 @@ func (db *DB) leaseState(ctx context.Context, name string, id LeaseID, keepAlive
 	if over {
 		err = db.node.Ended(ctx, limit)
 	} else if err == nil {
-		err = db.group.CheckMajority()
+		err = db.members.CheckMajority()
 	}
 	if errors.Is(err, ErrOverloaded) {
 		db.counts.overloaded.Add(1)
@@ -327,5 +327,5 @@ func (db *DB) clearing() time.Duration {
 	if report.Err != nil {
 		return 0
 	}
-	return time.Duration(report.Condition.ClearingMs) * time.Millisecond
+	return time.Duration(report.ProbeReply.ClearingMs) * time.Millisecond
 }

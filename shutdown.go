@@ -91,7 +91,7 @@ const closeDrainLimit = 5 * time.Second
 // before that, and a deferred Close usually follows. It returns false if there is nothing to wait for.
 func (db *DB) awaitDrain() bool {
 	drain := db.firstDrain.Load()
-	if drain == nil || db.ctx.Err() != nil || db.abandoned.Load() || len(db.group.Members()) < 2 {
+	if drain == nil || db.ctx.Err() != nil || db.abandoned.Load() || len(db.members.Members()) < 2 {
 		return false
 	}
 	db.stopServing(ErrClosed)
@@ -113,7 +113,7 @@ func (db *DB) leave(ctx context.Context) error {
 	asked := &db.firstDrain.Load().askedToLeave
 	asked.Store(false) // a newcomer makes the member ask again
 	defer asked.Store(true)
-	return db.group.Leave(ctx)
+	return db.members.Leave(ctx)
 }
 
 // wait returns the call's error, or nil if ctx is done first.
@@ -129,10 +129,10 @@ func (c *drainCall) wait(ctx context.Context) error {
 // shutdownWith implements ShutdownWith. ctx must have a deadline.
 func (db *DB) shutdownWith(ctx context.Context, srv *grpc.Server) error {
 	db.clients().endPolls()
-	db.group.Stop()
+	db.members.Stop()
 	leave := db.leave
 	_, shared := srv.GetServiceInfo()[peerpb.Peer_ServiceDesc.ServiceName]
-	if shared && len(db.group.Members()) > 1 && db.ctx.Err() == nil && db.stopper.Load() != stoppedByClose {
+	if shared && len(db.members.Members()) > 1 && db.ctx.Err() == nil && db.stopper.Load() != stoppedByClose {
 		unreplaced := db.stepAside(ctx)
 		leave = func(context.Context) error { return unreplaced }
 	}
@@ -172,20 +172,20 @@ func (db *DB) stepAside(ctx context.Context) error {
 	}
 	for {
 		unreplaced := db.leave(ctx)
-		_ = db.group.Resign(ctx) // shutdown tries again, and reports the error
+		_ = db.members.Resign(ctx) // shutdown tries again, and reports the error
 		if _, _, leads := db.node.Leader(); !leads {
 			db.trans.RenewAppends()
 			db.awaitAppends(ctx, timeouts.FirstStream)
 		}
-		if unreplaced != nil || !db.group.MustLeaveAgain(false) { // the last upload has yet to begin
+		if unreplaced != nil || !db.members.MustLeaveAgain(false) { // the last upload has yet to begin
 			return unreplaced
 		}
 	}
 }
 
 // awaitAppends returns the context of the leader's append stream, or nil if it opens none.
-func (db *DB) awaitAppends(ctx context.Context, patience timeouts.Multiple) context.Context {
-	ctx, cancel := context.WithTimeout(ctx, min(halfLeft(ctx), db.busy.Allow(patience.Of(db.cfg.ElectionTimeout))))
+func (db *DB) awaitAppends(ctx context.Context, timeout timeouts.Multiple) context.Context {
+	ctx, cancel := context.WithTimeout(ctx, min(halfLeft(ctx), db.busy.Allow(timeout.Of(db.cfg.ElectionTimeout))))
 	defer cancel()
 	return db.trans.AwaitAppends(ctx)
 }

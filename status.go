@@ -150,7 +150,7 @@ func (db *DB) status() (Status, *health.Facts) {
 	st, now := db.state.State(), time.Now()
 	s := Status{
 		ID:                db.cfg.ID,
-		Addr:              db.group.Addr(),
+		Addr:              db.members.Addr(),
 		Cluster:           db.dir.Identity.Cluster(),
 		Role:              "stopped",
 		AppliedIndex:      st.Index,
@@ -164,7 +164,7 @@ func (db *DB) status() (Status, *health.Facts) {
 		LastLogIndex:      db.node.Raft().LastIndex(),
 		LastContact:       db.node.Raft().LastContact(),
 		LastElection:      Election(db.node.LastElection()),
-		MayVote:           db.group.MayVote() == nil,
+		MayVote:           db.members.MayVote() == nil,
 		Disk:              db.disk(),
 		Leases:            db.state.LeaseCount(),
 		Watchers:          db.watches.Watchers(),
@@ -174,10 +174,10 @@ func (db *DB) status() (Status, *health.Facts) {
 	// raft's commit index starts at 0, and does not include an installed snapshot.
 	s.CommitIndex = max(s.CommitIndex, s.AppliedIndex)
 	if s.Cluster != [16]byte{} {
-		s.Lineage = db.group.Lineage()
+		s.Lineage = db.members.Lineage()
 	}
 	leads := false
-	own := db.group.Peer(db.cfg.ID).Release
+	own := db.members.Peer(db.cfg.ID).Release
 	s.Version, s.Format, s.NewestFormat = own.Version, st.Format(), own.Format
 	if s.Err == nil {
 		s.QuotaExceeded = db.quota.Refusal() != nil
@@ -199,7 +199,7 @@ func (db *DB) status() (Status, *health.Facts) {
 	}
 	members := db.node.Configuration().Servers
 	for _, m := range members {
-		n := db.group.Peer(string(m.ID))
+		n := db.members.Peer(string(m.ID))
 		row := MemberStatus{
 			Member:       Member{ID: string(m.ID), Addr: string(m.Address), Nonvoter: m.Suffrage != raft.Voter},
 			Stopping:     n.Restarts(now, db.cfg.ElectionTimeout),
@@ -221,8 +221,8 @@ func (db *DB) status() (Status, *health.Facts) {
 		s.Members = append(s.Members, row)
 	}
 	s.Scrub = db.scrubStatus()
-	s.Comparison = ComparisonStatus(db.keeper.ComparisonStatus())
-	s.Repair = RepairStatus(db.keeper.RepairStatus())
+	s.Comparison = ComparisonStatus(db.checker.ComparisonStatus())
+	s.Repair = RepairStatus(db.checker.RepairStatus())
 	if db.uploader != nil {
 		s.Archive = db.uploader.Status()
 	}

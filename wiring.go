@@ -166,8 +166,8 @@ func (db *DB) createParts(start archiveStart) {
 	db.turns.Busy = db.busy
 	db.lines.Revision = func() Revision { return db.state.State().Revision }
 	db.lines.Busy = db.busy
-	db.group = db.newGroup()
-	db.handle = hint.LocalHandle(db.group.Cluster)
+	db.members = db.newMembers()
+	db.handle = hint.LocalHandle(db.members.Cluster)
 	db.readers = wait.NewPool(db.ctx)
 	db.certificate = certificate.NewWatch(db.cfg.ID, db.cfg.peerTLS(), db.log, db.failing)
 	db.calls = db.newCalls()
@@ -186,7 +186,7 @@ func (db *DB) createParts(start archiveStart) {
 		Waiting: db.node.Committing,
 	}
 	db.fsm = db.newFSM(demand)
-	db.keeper = db.newKeeper(demand)
+	db.checker = db.newChecker(demand)
 	db.fsm.published() // tells the parts of the stored state
 	db.attachParts()
 }
@@ -196,16 +196,16 @@ func (db *DB) createParts(start archiveStart) {
 func (db *DB) attachParts() {
 	db.trans.Attach(transport.Member{
 		Handler:    db.newHandler(),
-		Roster:     db.group,
+		Roster:     db.members,
 		Node:       db.node,
 		Disks:      db.quota,
-		Checker:    db.keeper,
-		Condition:  db.condition,
+		Checker:    db.checker,
+		ProbeReply: db.probeReply,
 		AwaitTurn:  db.awaitForwardedTurn,
 		Overloaded: db.fsm.overloaded,
 	})
 	db.state.Observe(store.Observer{
-		Members: db.group.Changed,
+		Members: db.members.Changed,
 		Lease:   db.leaseChanged,
 		Txn:     db.txnApplied,
 	})
@@ -213,7 +213,7 @@ func (db *DB) attachParts() {
 
 // newHandler creates the server of the other members' requests.
 func (db *DB) newHandler() *peer.Handler {
-	return peer.NewHandler(db.group, db.node, db.leases, write.MaxBatchBytes)
+	return peer.NewHandler(db.members, db.node, db.leases, write.MaxBatchBytes)
 }
 
 // newNode creates what runs raft. Its Start receives three later parts: the FSM to apply entries,
@@ -230,14 +230,14 @@ func (db *DB) newNode() *consensus.Node {
 		TrailingLogs:      db.cfg.edges().TrailingLogs,
 		Now:               db.cfg.edges().Now,
 
-		Dir:     db.dir,
-		Log:     db.dir.Log,
-		State:   db.state,
-		Leases:  &db.state.LeaseTable,
-		Peers:   db.trans,
-		Vacancy: db.trans.Failover(), // the node registers here, to report on its leader
+		Dir:      db.dir,
+		Log:      db.dir.Log,
+		State:    db.state,
+		Leases:   &db.state.LeaseTable,
+		Peers:    db.trans,
+		Failover: db.trans.Failover(), // the node registers here, to report on its leader
 
-		Revived: db.revived,
+		AutoRestored: db.autoRestored,
 
 		Busy:   db.busy,
 		Logger: db.log,
@@ -247,8 +247,8 @@ func (db *DB) newNode() *consensus.Node {
 	})
 }
 
-// newGroup creates what tracks and changes the cluster's members.
-func (db *DB) newGroup() *membership.Group {
+// newMembers creates what tracks and changes the cluster's members.
+func (db *DB) newMembers() *membership.Manager {
 	return membership.New(membership.Config{
 		ID:              db.cfg.ID,
 		Addr:            db.cfg.Addr,
@@ -258,14 +258,14 @@ func (db *DB) newGroup() *membership.Group {
 		RequestTimeout:  db.cfg.RequestTimeout,
 
 		// These decide how this member finds its cluster.
-		First:    db.cfg.InitialCluster,
-		Join:     db.cfg.Join,
-		Wait:     db.cfg.waits(),
-		Names:    db.names(),
-		FindAddr: peerlist.IsUnknown(db.cfg.Addr),
-		Revival:  db.newRevival(),
-		MayFound: db.cfg.mayFound(),
-		Unproven: db.archiveRefusal,
+		First:       db.cfg.InitialCluster,
+		Join:        db.cfg.Join,
+		Wait:        db.cfg.waits(),
+		Names:       db.names(),
+		FindAddr:    peerlist.IsUnknown(db.cfg.Addr),
+		AutoRestore: db.newAutoRestore(),
+		MayFound:    db.cfg.mayFound(),
+		Unproven:    db.archiveRefusal,
 
 		// These decide how the cluster changes.
 		StaysAlone:   db.cfg.staysAlone(),
@@ -282,7 +282,7 @@ func (db *DB) newGroup() *membership.Group {
 		Node:  db.node,
 
 		Reopen: func() { db.session.Reopen() },
-		Tried:  func() bool { return db.keeper.Tried() },
+		Tried:  func() bool { return db.checker.Tried() },
 
 		Audit:   db.audit,
 		Busy:    db.busy,
@@ -307,10 +307,10 @@ func (db *DB) names() membership.Names {
 	return membership.SystemNames(db.ctx, db.cfg.Addr)
 }
 
-// newRevival implements archive.Config.RestoreEmpty for several initial members. It returns nil
+// newAutoRestore implements archive.Config.RestoreEmpty for several initial members. It returns nil
 // without that.
-func (db *DB) newRevival() *membership.Revival {
-	if !db.cfg.revives() {
+func (db *DB) newAutoRestore() *membership.AutoRestore {
+	if !db.cfg.autoRestores() {
 		return nil
 	}
 	r := &archiver.AutoRestorer{
@@ -323,7 +323,7 @@ func (db *DB) newRevival() *membership.Revival {
 		Logger:        db.log,
 		MayStartEmpty: db.cfg.dataDir().CheckMayStartEmpty,
 	}
-	return &membership.Revival{
+	return &membership.AutoRestore{
 		Used:             r.Used,
 		Restore:          r.Restore,
 		Install:          func(s *store.Store) error { return db.fsm.installRestored(db.trans, s) },
@@ -336,7 +336,7 @@ func (db *DB) newCalls() *call.Calls {
 	alone := db.cfg.Addr == ""
 	return call.New(db.serving, db.cfg.RequestTimeout, alone, leaders{
 		Node:        db.node,
-		group:       db.group,
+		members:     db.members,
 		trans:       db.trans,
 		certificate: db.certificate,
 		alone:       alone,
@@ -351,7 +351,7 @@ func (db *DB) newReads() *read.Reader {
 		Calls:           db.calls,
 		Dir:             db.dir,
 		Node:            db.node,
-		Group:           db.group,
+		Members:         db.members,
 		Workers:         db.readers,
 		Serving:         db.serving,
 		Stopped:         db.stopped,
@@ -369,7 +369,7 @@ func (db *DB) newQuota() *quota.Quota {
 
 		Dir:      db.dir,
 		Node:     db.node,
-		Peer:     db.group.Peer,
+		Peer:     db.members.Peer,
 		Limit:    db.calls.Limit,
 		Readers:  db.readers,
 		OnChange: db.reportQuota,
@@ -403,7 +403,7 @@ func (db *DB) newSession() *session.Writer {
 		MaxQueued:   db.cfg.MaxInFlightBytes,
 		FullBatch:   consensus.MaxEntryBytes,
 		MaxBatch:    db.cfg.writeLimits().BatchBytes(),
-		Open:        db.group.OpenSession,
+		Open:        db.members.OpenSession,
 		Commit:      db.commitOwn,
 		Ended:       db.writeEnded,
 		NetworkTime: db.node.NetworkTime,
@@ -420,7 +420,7 @@ func (db *DB) newWriter() *write.Writer {
 		Dir:         db.dir,
 		Node:        db.node,
 		Session:     db.session,
-		Group:       db.group,
+		Members:     db.members,
 		Quota:       db.quota,
 		Pacer:       &db.leases.Pacer,
 		Await:       db.awaitWritable,
@@ -443,18 +443,18 @@ func (db *DB) newUploader(start archiveStart) *archiver.Uploader {
 	if db.cfg.Archive.Bucket == nil {
 		return nil
 	}
-	node := archivingNode{leaders{Node: db.node, group: db.group}, db}
-	table, _ := db.group.Table() // Status reports an error
-	if len(table.Members) > 1 {  // the markers of the other members would keep this one out
+	node := archivingNode{leaders{Node: db.node, members: db.members}, db}
+	table, _ := db.members.Table() // Status reports an error
+	if len(table.Members) > 1 {    // the markers of the other members would keep this one out
 		start.lock = nil
 	}
 	return archiver.New(archiver.Config{
 		ID:                db.cfg.ID,
 		Archive:           db.cfg.Archive,
 		Records:           start.records,
-		NeedsProof:        db.cfg.Archive.RestoreEmpty && !start.locked && db.group.Joined(),
+		NeedsProof:        db.cfg.Archive.RestoreEmpty && !start.locked && db.members.Joined(),
 		Member:            archiveMember{db},
-		MayHaveVanished:   db.group.MayHaveVanished,
+		MayHaveVanished:   db.members.MayHaveVanished,
 		Lock:              start.lock,
 		DirectoryID:       db.dir.Identity.Recorded().Incarnation,
 		FollowerPollBytes: db.cfg.SnapshotLogBytes / 4,
@@ -465,9 +465,9 @@ func (db *DB) newUploader(start archiveStart) *archiver.Uploader {
 		Log:          db.dir.Log,
 		Node:         node,
 		SoleVoter:    node.soleVoter,
-		Cluster:      db.group.Cluster,
-		Initializing: db.group.Unfinished,
-		DirectoryIDs: db.group.Directories,
+		Cluster:      db.members.Cluster,
+		Initializing: db.members.Unfinished,
+		DirectoryIDs: db.members.Directories,
 		FreeSpace:    db.quota.Room,
 		Backup:       db.withBackup,
 		Generation:   db.stateGeneration,
@@ -494,7 +494,7 @@ func (db *DB) newFSM(demand *transfer.Demand) *fsm {
 		counts: &db.counts,
 
 		// The FSM tells these parts of changes.
-		group:    db.group,
+		members:  db.members,
 		leases:   db.leases,
 		watches:  db.watches,
 		uploader: db.uploader,
@@ -511,8 +511,8 @@ func (db *DB) newFSM(demand *transfer.Demand) *fsm {
 	}
 }
 
-// newKeeper creates what scrubs the state, compares it with those of the other members, and repairs it.
-func (db *DB) newKeeper(demand *transfer.Demand) *integrity.Keeper {
+// newChecker creates what scrubs the state, compares it with those of the other members, and repairs it.
+func (db *DB) newChecker(demand *transfer.Demand) *integrity.Checker {
 	return integrity.New(integrity.Config{
 		ID:              db.cfg.ID,
 		ElectionTimeout: db.cfg.ElectionTimeout,
@@ -520,7 +520,7 @@ func (db *DB) newKeeper(demand *transfer.Demand) *integrity.Keeper {
 
 		Dir:      db.dir,
 		Node:     db.node,
-		Peers:    db.group,
+		Peers:    db.members,
 		States:   db.trans,
 		FSM:      db.fsm,
 		SendRate: db.fsm.rate,
@@ -537,7 +537,7 @@ func (db *DB) newKeeper(demand *transfer.Demand) *integrity.Keeper {
 // newObserver creates what tells these parts of the node's elections, followers and stalls.
 func (db *DB) newObserver() observer {
 	return observer{
-		group:   db.group,
+		members: db.members,
 		leases:  db.leases,
 		feeds:   &db.fsm.feeds,
 		events:  db.events,

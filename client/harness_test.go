@@ -33,7 +33,7 @@ func (w *world) dial(ctx context.Context, name string) (net.Conn, error) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	case "busy":
-		if wait.Pause(ctx, nil, 2*connectPatience); ctx.Err() != nil {
+		if wait.Pause(ctx, nil, 2*connectTimeout); ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
 	}

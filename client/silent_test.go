@@ -30,8 +30,8 @@ func TestSilentServer(t *testing.T) {
 		want time.Duration // time until the call succeeds; 0 means that it fails
 		onB  int           // how many calls b receives
 	}{
-		"a read at a frozen server":      {call: count, want: 2 * callPatience, onB: 1},
-		"a write at a frozen server":     {call: set, want: 2 * callPatience, onB: 1},
+		"a read at a frozen server":      {call: count, want: 2 * callTimeout, onB: 1},
+		"a write at a frozen server":     {call: set, want: 2 * callTimeout, onB: 1},
 		"a read that takes long":         {call: count, op: "Count", long: time.Minute, want: time.Minute},
 		"a write that takes long":        {call: set, op: "Write", long: time.Minute, want: time.Minute},
 		"a read during a long election":  {call: count, both: true, long: 4500 * time.Millisecond, want: 4500 * time.Millisecond},
@@ -92,7 +92,7 @@ func TestFailoverSticks(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if d := time.Since(began); d > 3*callPatience {
+		if d := time.Since(began); d > 3*callTimeout {
 			t.Errorf("after %v", d)
 		}
 	})
@@ -124,7 +124,7 @@ func TestReturnToRecoveredEndpoint(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		began := time.Now()
-		if _, err := c.Get(ctx, "k"); !errors.Is(err, kv.ErrNotFound) || time.Since(began) > 5*callPatience {
+		if _, err := c.Get(ctx, "k"); !errors.Is(err, kv.ErrNotFound) || time.Since(began) > 5*callTimeout {
 			t.Errorf("%v after %v", err, time.Since(began))
 		}
 		c.Close()

@@ -27,7 +27,7 @@ type upload struct {
 // uploading reports whether the attempt is a large write, and its member has just received more bytes.
 func (h *hold) uploading() bool {
 	at := h.uploaded.Load()
-	return h.upload.bytes > slowUploadBytes && at != nil && time.Since(*at) < callPatience
+	return h.upload.bytes > slowUploadBytes && at != nil && time.Since(*at) < callTimeout
 }
 
 // allowTime is called when a write leaves a silent link for one that works. Members report no progress
@@ -42,13 +42,13 @@ func (u *upload) allowTime(left time.Duration) {
 // congested reports whether answers that are still arriving hold up the answer to a probe. received
 // is the link's count of bytes when that probe was sent. A member without a quorum may send data too,
 // but it answers a local read at once.
-func (l *link) congested(ctx context.Context, received int64, patience time.Duration) bool {
-	flows := func(since int64) bool { return l.other.received.Load()-since > int64(patience/2/slowestByte) }
+func (l *link) congested(ctx context.Context, received int64, timeout time.Duration) bool {
+	flows := func(since int64) bool { return l.other.received.Load()-since > int64(timeout/2/slowestByte) }
 	if !flows(received) {
 		return false
 	}
 	received = l.other.received.Load()
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	err := l.try(ctx, nil, func(ctx context.Context, s services, opts ...grpc.CallOption) error {
 		_, err := s.Revision(ctx, localRevision(), opts...)

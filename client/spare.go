@@ -69,10 +69,10 @@ func (e *endpoint) spareLocked() (best *link, added <-chan struct{}) {
 // no user depends on the rights of another. A server may refuse such a probe, but so would a member
 // that has not joined. A refusal therefore counts only from the address of main.
 func (l *link) servesLike(main *link) bool {
-	if l.connect(l.e.c.ctx, connectPatience) != nil {
+	if l.connect(l.e.c.ctx, connectTimeout) != nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(l.e.c.ctx, connectPatience)
+	ctx, cancel := context.WithTimeout(l.e.c.ctx, connectTimeout)
 	defer cancel()
 	err := l.probe(ctx)
 	return err == nil || isRefusal(err) && l.other.addr.Load() == main.other.addr.Load()

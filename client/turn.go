@@ -37,7 +37,7 @@ func (l line) AwaitTurn(ctx context.Context, want kvimpl.TurnRequest) (kvimpl.Tu
 	return turn, nil
 }
 
-var _ kvimpl.Keeper = (*snapshot)(nil)
+var _ kvimpl.ItemCache = (*snapshot)(nil)
 
 // Keep implements kvimpl.Keeper.
 func (s *snapshot) Keep(item kv.Item) { s.keep(item.Key, item) }

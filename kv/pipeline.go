@@ -14,9 +14,9 @@ const (
 	bulkBatchWrites = 1000
 	bulkBatchBytes  = 256 << 10
 	bulkInFlight    = 4
-	// bulkPatience limits the pauses of a batch that the store refuses with ErrOverloaded. The
+	// bulkTimeout limits the pauses of a batch that the store refuses with ErrOverloaded. The
 	// error can be permanent, for example if there are too many leases.
-	bulkPatience = 10 * time.Second
+	bulkTimeout = 10 * time.Second
 )
 
 // pipeline collects writes of type W into batches, and commits several batches at a time. It is the
@@ -185,7 +185,7 @@ func (p *pipeline[W]) try(writes []*queued[W]) error {
 		for _, w := range writes {
 			w.outcome = outcome
 		}
-		if outcome != OutcomeNotDone || !errors.Is(err, ErrOverloaded) || paused >= bulkPatience {
+		if outcome != OutcomeNotDone || !errors.Is(err, ErrOverloaded) || paused >= bulkTimeout {
 			return err
 		}
 		wait(p.ctx, pause)

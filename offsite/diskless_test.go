@@ -20,7 +20,7 @@ import (
 // TestLossOfAllDirectories kills three replicas under load, deletes their directories, and repeats
 // their command lines.
 func TestLossOfAllDirectories(t *testing.T) {
-	const maxLoss, patience = 5 * time.Second, 2 * time.Minute // the default of --archive-max-loss
+	const maxLoss, timeout = 5 * time.Second, 2 * time.Minute // the default of --archive-max-loss
 	s := newServer(t)
 	command := filepath.Join(t.TempDir(), "replkv")
 	key := secret.Generate()
@@ -39,7 +39,7 @@ func TestLossOfAllDirectories(t *testing.T) {
 			must(t, m.Start(cmd))
 		}
 		for _, m := range c.Members {
-			must(t, m.Await("is ready", patience))
+			must(t, m.Await("is ready", timeout))
 		}
 		db, err := client.Dial(client.Config{Endpoints: c.Addrs(), Secret: key})
 		must(t, err)
@@ -48,7 +48,7 @@ func TestLossOfAllDirectories(t *testing.T) {
 	}
 
 	db := start()
-	s.awaitBase("diskless", patience) // MaxLoss needs a bucket that answers, and a new server can stall at first
+	s.awaitBase("diskless", timeout) // MaxLoss needs a bucket that answers, and a new server can stall at first
 	load, stop := context.WithCancel(t.Context())
 	var mu sync.Mutex // protects acknowledged
 	acknowledged := map[string]time.Time{}

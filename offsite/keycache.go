@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	// renewalPatience is how long a call waits for the issuer although it has valid credentials. It
+	// renewalTimeout is how long a call waits for the issuer although it has valid credentials. It
 	// exceeds the second after which minio falls back to IMDSv1, and stays well below the time
 	// after which the store cancels a stalled call.
-	renewalPatience = 2 * time.Second
+	renewalTimeout = 2 * time.Second
 	// renewalPause is the longest time between two attempts to renew valid credentials.
 	renewalPause = time.Minute
 	// assumedLife applies to credentials that seem to be expired when they arrive. The local clock
@@ -98,11 +98,11 @@ func (k *keyCache) renewEarly(ctx context.Context) {
 	}
 	old.renewAt = time.Now().Add(min(renewalPause, time.Until(old.expiry)/2)) // in case this attempt fails
 	k.current.Store(&old)
-	patience := min(renewalPatience, time.Until(old.expiry)/2)
+	timeout := min(renewalTimeout, time.Until(old.expiry)/2)
 	if deadline, ok := ctx.Deadline(); ok {
-		patience = min(patience, time.Until(deadline)/2) // the call itself needs time, too
+		timeout = min(timeout, time.Until(deadline)/2) // the call itself needs time, too
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	k.ask(ctx, min(issuerTimeout, time.Until(old.expiry)/2)) // if a failure lasts until the expiry, await reports it
 }

@@ -86,13 +86,13 @@ func (s *server) bucket(prefix string) archive.Bucket {
 }
 
 // awaitBase waits until the archive under prefix has a base.
-func (s *server) awaitBase(prefix string, patience time.Duration) {
-	for end, b := time.Now().Add(patience), s.bucket(prefix); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+func (s *server) awaitBase(prefix string, timeout time.Duration) {
+	for end, b := time.Now().Add(timeout), s.bucket(prefix); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 		for o, err := range b.List(s.t.Context(), "", "") {
 			if err == nil && strings.HasSuffix(o.Name, ".base") {
 				return
 			}
 		}
 	}
-	s.t.Fatalf("the archive has no base after %v", patience)
+	s.t.Fatalf("the archive has no base after %v", timeout)
 }

@@ -33,9 +33,9 @@ func (h history) acquitted(maxAttempts int) history {
 	return h
 }
 
-// patience is how long a busy worker takes no jobs, in order to run one alone. It grows until it
+// timeout is how long a busy worker takes no jobs, in order to run one alone. It grows until it
 // exceeds the time that jobs take.
-func patience(waits int) time.Duration { return 30 * time.Second << min(max(waits, 0), 12) }
+func timeout(waits int) time.Duration { return 30 * time.Second << min(max(waits, 0), 12) }
 
 // claimAlone starts a job once no other one is running.
 //
@@ -48,7 +48,7 @@ func (w *worker[T]) claimAlone(p position) error {
 		_, err := w.claim([]position{p}, false)
 		return err
 	}
-	wait, aside := patience(p.Waits), p
+	wait, aside := timeout(p.Waits), p
 	aside.key = p.nextKey(2 * wait)
 	aside.Waits = p.Waits + 1
 	aside.Claimed = false

@@ -272,10 +272,10 @@ func (w *worker[T]) work(err error) {
 	w.retire()
 }
 
-func (w *worker[T]) awaitJobs(patience time.Duration) {
+func (w *worker[T]) awaitJobs(timeout time.Duration) {
 	ended := make(chan struct{})
 	w.workers.Go(func() { w.jobs.Wait(); close(ended) })
-	wait.Pause(context.Background(), ended, patience)
+	wait.Pause(context.Background(), ended, timeout)
 }
 
 // retry calls fn until it succeeds. It returns an error only if the worker is stopping.

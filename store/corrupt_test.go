@@ -57,7 +57,7 @@ func corruptTable(t *testing.T, fromEnd int64) {
 		l = open()
 		l.seq = seq
 	}
-	patience := time.After(time.Minute)
+	timeout := time.After(time.Minute)
 	for {
 		select {
 		case err := <-fatal:
@@ -68,7 +68,7 @@ func corruptTable(t *testing.T, fromEnd int64) {
 				t.Error("the engine was not closed")
 			}
 			return
-		case <-patience:
+		case <-timeout:
 			t.Fatal("the damage was not detected")
 		default:
 		}

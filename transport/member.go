@@ -19,8 +19,8 @@ type Member struct {
 	Node    Node
 	Disks   Disks
 	Checker Checker
-	// Condition answers Transport.Probe.
-	Condition func() Condition
+	// ProbeReply answers Transport.Probe.
+	ProbeReply func() ProbeReply
 	// AwaitTurn answers Transport.ForwardTurn.
 	AwaitTurn func(ctx context.Context, req *peerpb.TurnRequest) kv.Revision
 	// Overloaded reports whether too many committed entries wait to be applied. The transport delays

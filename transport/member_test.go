@@ -41,7 +41,7 @@ func attached(s setup) (*Transport, error) {
 		Roster:     fake,
 		Node:       fake,
 		Disks:      fake,
-		Condition:  func() Condition { return Condition{} },
+		ProbeReply: func() ProbeReply { return ProbeReply{} },
 		Overloaded: s.Overloaded,
 	})
 	return t, nil

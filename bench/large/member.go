@@ -17,8 +17,8 @@ import (
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 
-// patience replaces RequestTimeout for the steps that move all data.
-const patience = 2 * time.Hour
+// timeout replaces RequestTimeout for the steps that move all data.
+const timeout = 2 * time.Hour
 
 // open opens a member, and waits until it is ready. An empty one founds a cluster unless join is set.
 func (o *options) open(ctx context.Context, id string, join ...string) (*replkv.DB, error) {
@@ -63,7 +63,7 @@ func (o *options) measureNewKeys(ctx context.Context, db *replkv.DB, name string
 
 // loadMember fills a member, and does not close it.
 func loadMember(o *options) error {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	db, err := o.open(ctx, "a")
 	if err != nil {
@@ -77,7 +77,7 @@ func loadMember(o *options) error {
 
 // useMember opens the member after its crash.
 func useMember(o *options) (err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	began := time.Now()
 	db, err := o.open(ctx, "a")
@@ -121,7 +121,7 @@ const calm = 45 * time.Second
 // moveMember compacts the history, waits until the values have moved into key order, and measures
 // the reads again.
 func moveMember(o *options) (err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	db, err := o.open(ctx, "a")
 	if err != nil {

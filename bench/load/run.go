@@ -44,8 +44,8 @@ type tally struct {
 	firstErr error
 }
 
-// patience is how long an operation may continue after the end of a run.
-const patience = 15 * time.Second
+// timeout is how long an operation may continue after the end of a run.
+const timeout = 15 * time.Second
 
 // backoff is how long a caller waits after an error. Otherwise, the callers would take all CPU time
 // from a system that refuses operations.
@@ -98,7 +98,7 @@ func (c *Caller) loop(spec *Spec, p *pauses, until time.Time) {
 	// Each caller has its own context. If they shared one, a system that derives new contexts from it
 	// would make all callers contend for a single lock. dragonboat requires a deadline, while etcd and
 	// replkv set their own if there is none.
-	ctx, cancel := context.WithDeadline(context.Background(), until.Add(patience))
+	ctx, cancel := context.WithDeadline(context.Background(), until.Add(timeout))
 	defer cancel()
 	for start := time.Now(); start.Before(until); {
 		if spec.Think > 0 {

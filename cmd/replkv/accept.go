@@ -24,7 +24,7 @@ The leader first compares the data of the running members, which takes as long a
 Exit code: 0 no dispute is open any more; 1 the running members differ, or could not be compared.`,
 		Example: "  replkv accept",
 	}
-	c := connects(cmd, patience)
+	c := connects(cmd, timeout)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		s, err := c.survey(cmd.Context())
 		if err != nil {

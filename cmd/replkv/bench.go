@@ -34,7 +34,7 @@ func (a *app) benchCommand() *cobra.Command {
 	var callers int
 	var size int64
 	var duration time.Duration
-	cmd := withClient(patience, &cobra.Command{
+	cmd := withClient(timeout, &cobra.Command{
 		Use: "bench", Args: cobra.NoArgs,
 		Short: "Measure how fast the cluster writes and reads",
 		Long: `Measure how fast the cluster writes, and then how fast it reads. This slows other clients down,

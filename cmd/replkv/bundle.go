@@ -44,7 +44,7 @@ cut short.`,
   replkv debug bundle report.tar.gz --metrics 10.0.0.1:9100,10.0.0.2:9100 --log member.log
   replkv debug bundle report.tar.gz --log <(journalctl -u replkv -n 10000)`,
 	}
-	c := connects(cmd, patience)
+	c := connects(cmd, timeout)
 	cmd.Flags().Var(&listFlag{entries: &metrics, clean: metricsAddr}, "metrics", "`addresses` at which members serve metrics, see replkv serve --metrics")
 	cmd.Flags().StringSliceVar(&logs, "log", nil, "`files` with the log of replkv serve; the last 4 MiB of each are included")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -185,7 +185,7 @@ func metricsAddr(text string) (string, error) {
 }
 
 func fetchMetrics(ctx context.Context, addr string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/metrics", nil)
 	if err != nil {

@@ -29,7 +29,7 @@ import (
 
 const (
 	defaultAddr = "127.0.0.1:50051"
-	patience    = 10 * time.Second // longer than an election takes
+	timeout     = 10 * time.Second // longer than an election takes
 )
 
 // connection contains the settings for connecting to a cluster.

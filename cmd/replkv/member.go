@@ -61,7 +61,7 @@ commands can be repeated.`,
 	add.Flags().BoolVar(&nonvoter, "nonvoter", false, "add a learner, which receives the data but does not vote until it is promoted")
 	add.Flags().BoolVar(&spare, "spare", false, "like --nonvoter, but the leader may promote it to replace a dead voter; see serve --replace-after")
 	cmd.AddCommand(add, a.replaceCommand(), a.leaderCommand(),
-		a.memberChange(patience, &cobra.Command{Use: "ls", Aliases: []string{"list"}, Args: cobra.NoArgs,
+		a.memberChange(timeout, &cobra.Command{Use: "ls", Aliases: []string{"list"}, Args: cobra.NoArgs,
 			Short:   "List the members",
 			Example: "  replkv member ls"},
 			listMembers),
@@ -71,13 +71,13 @@ commands can be repeated.`,
 			func(ctx context.Context, db *cluster, args []string) (kv.Membership, error) {
 				return db.Promote(ctx, args[0])
 			}),
-		a.memberChange(patience, &cobra.Command{Use: "rm ID", Aliases: []string{"remove"}, Args: cobra.ExactArgs(1),
+		a.memberChange(timeout, &cobra.Command{Use: "rm ID", Aliases: []string{"remove"}, Args: cobra.ExactArgs(1),
 			Short:   "Remove a member permanently; its directory is never accepted again",
 			Example: "  replkv member rm 4"},
 			func(ctx context.Context, db *cluster, args []string) (kv.Membership, error) {
 				return db.Remove(ctx, args[0])
 			}),
-		a.memberChange(patience, &cobra.Command{Use: "lead [ID]", Args: cobra.MaximumNArgs(1),
+		a.memberChange(timeout, &cobra.Command{Use: "lead [ID]", Args: cobra.MaximumNArgs(1),
 			Short:   "Make another member the leader; \"member leader\" shows who it is",
 			Example: "  replkv member lead 2\n  replkv member lead     # any other voter"},
 			func(ctx context.Context, db *cluster, args []string) (kv.Membership, error) {
@@ -91,7 +91,7 @@ commands can be repeated.`,
 
 // membersCommand is "member ls" under the name that Consul has for it.
 func (a *app) membersCommand() *cobra.Command {
-	return a.memberChange(patience, &cobra.Command{Use: "members", Args: cobra.NoArgs, Short: "List the members, like member ls", Example: "  replkv members"},
+	return a.memberChange(timeout, &cobra.Command{Use: "members", Args: cobra.NoArgs, Short: "List the members, like member ls", Example: "  replkv members"},
 		listMembers)
 }
 
@@ -102,7 +102,7 @@ func listMembers(ctx context.Context, db *cluster, _ []string) (kv.Membership, e
 func (a *app) leaderCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "leader", Args: cobra.NoArgs, Short: "Print the ID of the leader",
 		Long: "Print the ID of the leader. The exit code is 2 if no leader has a quorum.", Example: "  replkv member leader"}
-	c := connects(cmd, patience)
+	c := connects(cmd, timeout)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		r, err := c.report(cmd.Context())
 		if err != nil {
@@ -163,7 +163,7 @@ func (c *connection) addZones(ctx context.Context, rows []memberRow) {
 }
 
 func (a *app) compactCommand() *cobra.Command {
-	return withClient(patience, &cobra.Command{
+	return withClient(timeout, &cobra.Command{
 		Use: "compact [REVISION]", Args: cobra.MaximumNArgs(1),
 		Short: "Remove the history before a revision to free disk space",
 		Long: `Remove the history before a revision to free disk space. Without REVISION, only the newest value of

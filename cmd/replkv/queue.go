@@ -40,7 +40,7 @@ func (a *app) queueCommand() *cobra.Command {
 		Short:   "List job queues and their jobs, pause them, abort jobs, and retry or discard dead letters",
 		Example: "  replkv queue ls",
 	}
-	cmd.AddCommand(withClient(patience, &cobra.Command{
+	cmd.AddCommand(withClient(timeout, &cobra.Command{
 		Use:   "ls [PREFIX]",
 		Short: "List the queues that have jobs, workers or pauses",
 		Args:  cobra.MaximumNArgs(1),
@@ -49,7 +49,7 @@ func (a *app) queueCommand() *cobra.Command {
 		Example: "  replkv queue ls tenants/a/",
 	}, a.listQueues),
 		a.jobsCommand(),
-		withClient(patience, &cobra.Command{
+		withClient(timeout, &cobra.Command{
 			Use:     "dead QUEUE",
 			Short:   "List the dead letters of a queue (jobs that have failed for good)",
 			Args:    cobra.ExactArgs(1),
@@ -87,7 +87,7 @@ func (a *app) listQueues(ctx context.Context, db *cluster, args []string) error 
 
 func (a *app) deadCommand(verb, short string, do func(inventory.RawQueue, context.Context, string) error) *cobra.Command {
 	var all bool
-	cmd := withClient(patience, &cobra.Command{Use: verb + " QUEUE [ID...]", Short: short, Args: cobra.MinimumNArgs(1),
+	cmd := withClient(timeout, &cobra.Command{Use: verb + " QUEUE [ID...]", Short: short, Args: cobra.MinimumNArgs(1),
 		Long:    short + ". Exit code 4 if there is no such dead letter.\n" + queueNameHelp + "\nWith --all, write the exact prefix.",
 		Example: "  replkv queue " + verb + " mails/ --all"},
 		func(ctx context.Context, db *cluster, args []string) error {
@@ -137,7 +137,7 @@ func (a *app) deadCommand(verb, short string, do func(inventory.RawQueue, contex
 }
 
 func (a *app) abortCommand() *cobra.Command {
-	return withClient(patience, &cobra.Command{
+	return withClient(timeout, &cobra.Command{
 		Use:     "abort QUEUE ID",
 		Short:   "Delete a job that waits or runs, and end the context of its attempt",
 		Long:    "Delete a job that waits or runs, and end the context of its attempt. Exit code 4 if there is no such job.\n" + queueNameHelp,
@@ -164,7 +164,7 @@ func (a *app) pauseCommand(verb, short string, all func(inventory.RawQueue, cont
 		Example: "  replkv queue " + verb + " hooks/ --group endpoint-7",
 	}
 	group := cmd.Flags().String("group", "", verb+" only the jobs with this `KEY` of queue.Group")
-	return withClient(patience, cmd, func(ctx context.Context, db *cluster, args []string) error {
+	return withClient(timeout, cmd, func(ctx context.Context, db *cluster, args []string) error {
 		prefix, exists, err := meantQueue(ctx, db, args[0], queueFolders...)
 		switch {
 		case err != nil:

@@ -43,7 +43,7 @@ func (a *app) jobsCommand() *cobra.Command {
 		all = append(all, string(state))
 	}
 	names := cmd.Flags().StringSlice("state", all, "list only the jobs in this `STATE`")
-	return withClient(patience, cmd, func(ctx context.Context, db *cluster, args []string) error {
+	return withClient(timeout, cmd, func(ctx context.Context, db *cluster, args []string) error {
 		var states []queue.State
 		for _, name := range *names {
 			states = append(states, queue.State(name))

@@ -48,7 +48,7 @@ The members scrub one after another, at a limited rate. --timeout applies only t
 Exit code: 0 all have passed; 1 something was found, or could not be checked.`,
 		Example: "  replkv scrub\n  replkv scrub 2 -o json",
 	}
-	c := connects(cmd, patience)
+	c := connects(cmd, timeout)
 	cmd.RunE = func(cmd *cobra.Command, ids []string) error {
 		members, err := c.scrubTargets(cmd.Context(), ids)
 		if err != nil {

@@ -29,7 +29,7 @@ type readable interface {
 
 // withData is like withClient, for a command that can also read a stopped store.
 func withData(cmd *cobra.Command, do func(context.Context, readable, []string) error) *cobra.Command {
-	remote := withClient(patience, cmd, func(ctx context.Context, db *cluster, args []string) error { return do(ctx, db, args) }).RunE
+	remote := withClient(timeout, cmd, func(ctx context.Context, db *cluster, args []string) error { return do(ctx, db, args) }).RunE
 	dir := cmd.Flags().String("dir", "", "read the `directory` of a stopped single store, without changing it")
 	onlyOnCommandLine(cmd.Flags().Lookup("dir"))
 	cmd.Args = cobra.MatchAll(cmd.Args, func(cmd *cobra.Command, _ []string) error { // this runs before the environment is read

@@ -8,7 +8,7 @@ import (
 )
 
 func (a *app) upgradeCommand() *cobra.Command {
-	return withClient(patience, &cobra.Command{
+	return withClient(timeout, &cobra.Command{
 		Use: "upgrade", Args: cobra.NoArgs,
 		Short: "Raise the cluster's format once all members run the new release",
 		Long: `Raise the cluster's format to the newest one that its members know. Only a format that the previous

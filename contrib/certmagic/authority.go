@@ -98,7 +98,7 @@ func (s *Storage) savePair(ctx context.Context, name string, key, cert []byte) e
 		return fmt.Errorf("%w, and another server has made this certificate; start again to use it", ErrLockLost)
 	}
 	if t.If == nil { // Caddy renews an intermediate while it starts, and goes on after an error
-		return s.quorum.attempt(ctx, probePatience, do)
+		return s.quorum.attempt(ctx, probeTimeout, do)
 	}
 	return s.quorum.await(ctx, do)
 }

@@ -11,14 +11,14 @@ import (
 )
 
 const (
-	briefPatience  = 250 * time.Millisecond // for a call that can do without an answer
-	copyPatience   = 2 * time.Second        // for a member's copy, unless a handshake may be waiting
-	lockedPatience = 5 * time.Minute        // for a read under a lock, on a member that may be far behind
-	lockCheck      = 500 * time.Millisecond // how often such a read looks whether the lock is lost
-	failPatience   = 5 * time.Second        // for the election of a leader, in a call that may fail
-	probePatience  = 10 * time.Second       // for an export, a challenge, and Caddy's intermediates
-	failureAge     = time.Second            // after which a failure says nothing about the store, unless a probe is running
-	pause          = 100 * time.Millisecond // between attempts
+	briefTimeout  = 250 * time.Millisecond // for a call that can do without an answer
+	copyTimeout   = 2 * time.Second        // for a member's copy, unless a handshake may be waiting
+	lockedTimeout = 5 * time.Minute        // for a read under a lock, on a member that may be far behind
+	lockCheck     = 500 * time.Millisecond // how often such a read looks whether the lock is lost
+	failTimeout   = 5 * time.Second        // for the election of a leader, in a call that may fail
+	probeTimeout  = 10 * time.Second       // for an export, a challenge, and Caddy's intermediates
+	failureAge    = time.Second            // after which a failure says nothing about the store, unless a probe is running
+	pause         = 100 * time.Millisecond // between attempts
 )
 
 // source is the quorum, or a member's copy. It remembers for how long it has been silent, so that
@@ -34,11 +34,11 @@ type source struct {
 }
 
 // attempt calls do once. A patience of 0 leaves the limit to ctx or the store.
-func (q *source) attempt(ctx context.Context, patience time.Duration, do func(context.Context) error) error {
+func (q *source) attempt(ctx context.Context, timeout time.Duration, do func(context.Context) error) error {
 	limited := ctx
-	if patience > 0 {
+	if timeout > 0 {
 		var cancel context.CancelFunc
-		limited, cancel = context.WithTimeout(ctx, patience)
+		limited, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
 	began := time.Now()
@@ -61,15 +61,15 @@ func (q *source) attempt(ctx context.Context, patience time.Duration, do func(co
 
 // try is an attempt that ends once the source has been silent for the given time. It then probes
 // the source in the background.
-func (q *source) try(ctx context.Context, patience time.Duration, do func(context.Context) error) error {
+func (q *source) try(ctx context.Context, timeout time.Duration, do func(context.Context) error) error {
 	q.mu.Lock()
 	err := q.err
 	if err != nil && (q.probing || time.Since(q.failed) <= failureAge) {
-		patience -= time.Since(q.since)
+		timeout -= time.Since(q.since)
 	}
 	q.mu.Unlock()
-	if patience > 0 {
-		err = q.attempt(ctx, patience, do)
+	if timeout > 0 {
+		err = q.attempt(ctx, timeout, do)
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -92,7 +92,7 @@ func (q *source) probe(ctx context.Context) error {
 
 // once calls do if the source answers a probe soon. Its error is never temporary.
 func (q *source) once(ctx context.Context, do func(context.Context) error) error {
-	err := q.try(ctx, failPatience, q.probe)
+	err := q.try(ctx, failTimeout, q.probe)
 	if err == nil {
 		err = q.attempt(ctx, 0, do)
 	}
@@ -161,12 +161,12 @@ type budget struct {
 func (b *budget) exhausted() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return time.Until(b.repaid) > 4*briefPatience
+	return time.Until(b.repaid) > 4*briefTimeout
 }
 
 func (b *budget) charge(began time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	debt := max(b.repaid.Sub(began), 0) + 4*time.Since(began)
-	b.repaid = began.Add(min(debt, 8*briefPatience))
+	b.repaid = began.Add(min(debt, 8*briefTimeout))
 }

@@ -44,7 +44,7 @@ func (s *Storage) value(ctx context.Context, name string, n need) ([]byte, error
 			})
 		}
 		if currentOrNothing(name) {
-			return giveUp(s.quorum.attempt(ctx, probePatience, current))
+			return giveUp(s.quorum.attempt(ctx, probeTimeout, current))
 		}
 		if minRevision == 0 && s.completesOldPair(name) {
 			return nil
@@ -94,7 +94,7 @@ func (s *Storage) whileHeld(ctx context.Context, name string, do func(context.Co
 			}
 		}
 	}()
-	err := s.quorum.attempt(covered, lockedPatience, do)
+	err := s.quorum.attempt(covered, lockedTimeout, do)
 	if err != nil && covered.Err() != nil && ctx.Err() == nil {
 		return kv.ErrNoLeader
 	}
@@ -104,7 +104,7 @@ func (s *Storage) whileHeld(ctx context.Context, name string, do func(context.Co
 // refresh fetches a file from the quorum, or otherwise from a member's copy. It returns the error
 // of the quorum. If optional is set, it may leave a known certificate as it is.
 func (s *Storage) refresh(ctx context.Context, name string, optional bool) (fresh bool, err error) {
-	patience := copyPatience
+	timeout := copyTimeout
 	known := serving(name) && s.memory.get(name).rev > 0
 	if known && optional {
 		if s.budget.exhausted() {
@@ -113,11 +113,11 @@ func (s *Storage) refresh(ctx context.Context, name string, optional bool) (fres
 		defer s.budget.charge(time.Now())
 	}
 	if known || within(name, "ocsp") || handshake(ctx) != nil {
-		patience = briefPatience
+		timeout = briefTimeout
 	}
-	err = s.quorum.try(ctx, briefPatience, func(ctx context.Context) error { return s.fetch(ctx, name, &s.quorum) })
+	err = s.quorum.try(ctx, briefTimeout, func(ctx context.Context) error { return s.fetch(ctx, name, &s.quorum) })
 	if temporary(err) {
-		s.copy.try(ctx, patience, func(ctx context.Context) error { return s.fetch(ctx, name, &s.copy) })
+		s.copy.try(ctx, timeout, func(ctx context.Context) error { return s.fetch(ctx, name, &s.copy) })
 	}
 	return err == nil, err
 }
@@ -183,10 +183,10 @@ func (s *Storage) readDir(ctx context.Context, name string, list bool, do func(c
 			return s.whileHeld(ctx, name, current)
 		}
 		if serving(name) || !list {
-			if err := s.quorum.try(ctx, briefPatience, current); !temporary(err) {
+			if err := s.quorum.try(ctx, briefTimeout, current); !temporary(err) {
 				return err
 			}
-			if err := s.copy.try(ctx, copyPatience, local); err == nil || (serving(name) && errors.Is(err, kv.ErrNotFound)) {
+			if err := s.copy.try(ctx, copyTimeout, local); err == nil || (serving(name) && errors.Is(err, kv.ErrNotFound)) {
 				return err
 			}
 		}

@@ -195,7 +195,7 @@ func (s *Storage) write(ctx context.Context, name string, guards []kv.Compare, c
 	}
 	switch {
 	case within(name, "ocsp"): // only a cache, which certmagic writes while it loads a certificate
-		return s.quorum.try(ctx, briefPatience, do)
+		return s.quorum.try(ctx, briefTimeout, do)
 	case name == lastClean, len(guards) > 0: // the guards do not outlast an outage
 		return s.quorum.once(ctx, do)
 	}
@@ -323,7 +323,7 @@ func (s *Storage) List(ctx context.Context, name string, recursive bool) (names 
 	name = clean(name)
 	defer s.watch("list", name)()
 	if name == "" { // "caddy storage export" has no timeout, and could not say what it waits for
-		if err := s.quorum.attempt(ctx, probePatience, s.quorum.probe); err != nil {
+		if err := s.quorum.attempt(ctx, probeTimeout, s.quorum.probe); err != nil {
 			return nil, failed("list", name, err)
 		}
 	}

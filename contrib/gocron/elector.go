@@ -42,7 +42,7 @@ func (e *Elector) enter(ctx context.Context) error {
 // IsLeader returns nil if the store confirms that this replica leads. It waits at most 5 s for the
 // store.
 func (e *Elector) IsLeader(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	held, err := e.campaign(ctx, nil)
 	if err != nil {

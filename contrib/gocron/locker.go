@@ -22,8 +22,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// patience limits each call on the store. It is long enough for the election of a leader.
-const patience = 5 * time.Second
+// timeout limits each call on the store. It is long enough for the election of a leader.
+const timeout = 5 * time.Second
 
 // These errors mean that another replica has taken the tick. gocron passes them to its listener
 // AfterLockError.
@@ -56,7 +56,7 @@ func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 		return nil, fmt.Errorf("%w: the least interval is %v, but must be positive", kv.ErrInvalidArgument, l.interval)
 	}
 	tick := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	started := "started/" + url.PathEscape(job)
 	last, err := l.lastStart(ctx, started, tick)
@@ -72,13 +72,13 @@ func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	// The key outlasts the interval by the longest time that a call can be late. So if it is
 	// absent, the start was long enough before the tick.
 	start := kv.SetOp(started, nil)
-	start.TTL = l.interval + patience
+	start.TTL = l.interval + timeout
 	res, err := l.store.Txn(ctx, kv.Txn{If: []kv.Compare{kv.RevisionIs(started, last)}, Then: []kv.Op{start},
 		Else: []kv.Op{kv.TxnOp(kv.Txn{If: []kv.Compare{kv.Absent(started)}, Then: []kv.Op{start}})}}) // the last one may have expired meanwhile
 	switch {
 	case err == nil && !res.Succeeded && !res.Results[0].Txn.Succeeded:
 		err = ErrTooSoon
-	case err == nil && time.Since(tick) > patience: // the process was paused
+	case err == nil && time.Since(tick) > timeout: // the process was paused
 		err = context.DeadlineExceeded
 	}
 	if err != nil {
@@ -111,7 +111,7 @@ type lock struct{ running *concurrency.Lock }
 
 // Unlock lets the job's next tick run, once the interval has passed.
 func (l lock) Unlock(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return l.running.Release(ctx)
 }

@@ -19,14 +19,14 @@ const retryPause = 100 * time.Millisecond
 // take at most patience, and no longer than the lease has left, because a call that tries several
 // members must reach a working one in time. After an error, KeepAlive tries again, unless final or over
 // returns true for an error that does not pass by itself. over may be nil.
-func KeepAlive(ctx, stop context.Context, patience time.Duration, once func(context.Context) (time.Duration, error), over func(error) bool) error {
+func KeepAlive(ctx, stop context.Context, timeout time.Duration, once func(context.Context) (time.Duration, error), over func(error) bool) error {
 	for {
 		asked := time.Now()
-		wait, err := attemptKeepAlive(ctx, patience, once)
+		wait, err := attemptKeepAlive(ctx, timeout, once)
 		switch {
 		case err == nil:
 			wait /= 3
-			patience = min(patience, 2*wait)
+			timeout = min(timeout, 2*wait)
 			wait -= time.Since(asked) // the lease may have been renewed long before the answer
 		case ctx.Err() != nil && !errors.Is(err, ctx.Err()):
 			return &kv.Error{Op: "KeepAlive", Outcome: kv.OutcomeOf(err), Err: fmt.Errorf("%w: %w", kv.Ended(ctx), err)}
@@ -45,8 +45,8 @@ func KeepAlive(ctx, stop context.Context, patience time.Duration, once func(cont
 	}
 }
 
-func attemptKeepAlive(ctx context.Context, patience time.Duration, once func(context.Context) (time.Duration, error)) (time.Duration, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func attemptKeepAlive(ctx context.Context, timeout time.Duration, once func(context.Context) (time.Duration, error)) (time.Duration, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return once(ctx)
 }

@@ -33,7 +33,7 @@ const (
 	// maxLineKeyBytes limits the key of a line.
 	maxLineKeyBytes = 4096
 	// maxRun limits the time for a run that a client can ask for, and for all runs that it loses in a turn.
-	maxRun = patience / 2
+	maxRun = timeout / 2
 	// runsInTurn is how often an Update may run during one turn. It can lose to members, and to
 	// Updates that have not joined the line yet. Going back to the end for that would starve it.
 	runsInTurn = 8

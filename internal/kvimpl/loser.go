@@ -39,8 +39,8 @@ type Turn struct {
 	Item     kv.Item     // the key at that revision; zero if the member has not sent it
 }
 
-// Keeper is a snapshot that can answer a Get with an item that its caller already has.
-type Keeper interface {
+// ItemCache is a snapshot that can answer a Get with an item that its caller already has.
+type ItemCache interface {
 	Keep(item kv.Item)
 }
 
@@ -81,7 +81,7 @@ func (l *loser) begin(snap kv.Snapshot, at kv.Revision) {
 	l.snapshot = at
 	l.changed = l.changed[:0]
 	l.scans = l.scans[:0]
-	if k, ok := snap.(Keeper); ok && l.turn.Item.Key != "" && l.turn.Revision == l.snapshot {
+	if k, ok := snap.(ItemCache); ok && l.turn.Item.Key != "" && l.turn.Revision == l.snapshot {
 		k.Keep(l.turn.Item)
 	}
 }

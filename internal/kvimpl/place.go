@@ -13,17 +13,17 @@ import (
 // An Update keeps its place until it returns. If the Updates in a long queue gave up their places,
 // each commit would make all of them run again.
 
-// patience is how long an Update waits before it runs once out of turn, because it may not conflict
+// timeout is how long an Update waits before it runs once out of turn, because it may not conflict
 // with those before it. It also limits how long one Update holds up the queue. That Update may be
 // slow, or may have called one that waits.
-const patience = 2 * time.Second
+const timeout = 2 * time.Second
 
-// The network time of writesOfPatience writes is added to patience, up to as much again. Before an
+// The network time of timeoutInWrites writes is added to patience, up to as much again. Before an
 // Update can commit, each other member may commit once, and the leader several times.
-const writesOfPatience = 12
+const timeoutInWrites = 12
 
-func (t *Turns) patience() time.Duration {
-	return t.Busy.Allow(patience) + min(writesOfPatience*t.writeTime(""), patience)
+func (t *Turns) timeout() time.Duration {
+	return t.Busy.Allow(timeout) + min(timeoutInWrites*t.writeTime(""), timeout)
 }
 
 // place is an Update's place in the queue of a turn.

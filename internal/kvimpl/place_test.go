@@ -48,7 +48,7 @@ func burst(t *testing.T, n int, write func(tx *kv.Tx, caller, run int) error) (i
 }
 
 func TestUpdatesKeepTheirPlaces(t *testing.T) {
-	for name, stall := range map[string]time.Duration{"the queue moves": 0, "one Update stalls": 3 * patience} {
+	for name, stall := range map[string]time.Duration{"the queue moves": 0, "one Update stalls": 3 * timeout} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				const n = 200
@@ -59,7 +59,7 @@ func TestUpdatesKeepTheirPlaces(t *testing.T) {
 					}
 					return tx.Set("first", nil)
 				})
-				if runs > 4*n || took > (n+10)*commitTime+min(stall, patience) {
+				if runs > 4*n || took > (n+10)*commitTime+min(stall, timeout) {
 					t.Errorf("%d Updates took %d runs and %v", n, runs, took)
 				}
 			})
@@ -72,7 +72,7 @@ func TestUpdatesKeepTheirPlaces(t *testing.T) {
 func TestIndependentUpdatesLeaveTheQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, took := burst(t, 200, func(tx *kv.Tx, caller, _ int) error { return tx.Set(fmt.Sprint(caller), nil) })
-		if took > patience+2*commitTime {
+		if took > timeout+2*commitTime {
 			t.Errorf("they took %v", took)
 		}
 	})
@@ -106,7 +106,7 @@ func TestStuckQueueHoldsNoUpdateBack(t *testing.T) {
 		synctest.Wait()
 		began := time.Now()
 		update(2, func() {})
-		if took := time.Since(began); took > 2*patience {
+		if took := time.Since(began); took > 2*timeout {
 			t.Errorf("it took %v", took)
 		}
 		close(returned)

@@ -130,9 +130,9 @@ func Update(ctx context.Context, s Store, turns *Turns, limits kv.TxLimits, fn f
 		conflict()
 		if turn := turns.at(first(txn)); run == 0 {
 			loser = newLoser(s.Line, rev)
-			mine = turn.take(ctx, turns.patience())
+			mine = turn.take(ctx, turns.timeout())
 		} else if mine.waits() {
-			mine.await(ctx, turns.patience())
+			mine.await(ctx, turns.timeout())
 		} else if at := loser.lost(ctx, txn); at != 0 {
 			after = max(after, at) // a member that lags may name an older revision
 		} else if !turn.amongMembers() {

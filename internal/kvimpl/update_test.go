@@ -62,7 +62,7 @@ func TestTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var turn turn
 		ctx, cancel := context.WithCancel(t.Context())
-		give := turn.take(ctx, patience).leave
+		give := turn.take(ctx, timeout).leave
 		var order []int
 		var wg sync.WaitGroup
 		for i := range 3 {
@@ -71,7 +71,7 @@ func TestTurns(t *testing.T) {
 				if i != 1 {
 					mine = t.Context()
 				}
-				defer turn.take(mine, patience).leave()
+				defer turn.take(mine, timeout).leave()
 				if i != 1 {
 					order = append(order, i)
 				}
@@ -85,10 +85,10 @@ func TestTurns(t *testing.T) {
 		if !slices.Equal(order, []int{0, 2}) || turn.holder != nil || len(turn.queue) > 0 {
 			t.Errorf("order %v, then %+v", order, &turn)
 		}
-		give = turn.take(t.Context(), patience).leave
+		give = turn.take(t.Context(), timeout).leave
 		began := time.Now()
-		turn.take(t.Context(), patience).leave()
-		if took := time.Since(began); took != patience || turn.holder == nil {
+		turn.take(t.Context(), timeout).leave()
+		if took := time.Since(began); took != timeout || turn.holder == nil {
 			t.Errorf("waited %v for the turn", took)
 		}
 		if give(); turn.holder != nil {

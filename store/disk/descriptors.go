@@ -21,8 +21,8 @@ const (
 	// spareFiles is how many descriptors each open store keeps in reserve. A flush and a few
 	// compactions together open fewer files than that, whatever the size of the state.
 	spareFiles = 16
-	// descriptorPatience limits how long to wait for a descriptor.
-	descriptorPatience = 10 * time.Second
+	// descriptorTimeout limits how long to wait for a descriptor.
+	descriptorTimeout = 10 * time.Second
 )
 
 func (f osFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
@@ -59,7 +59,7 @@ func (f osFS) Unwrap() vfs.FS { return f.FS }
 // whenFree calls open, and keeps retrying for a while if no descriptor is available.
 func whenFree[T any](open func() (T, error)) (T, error) {
 	v, err := open()
-	for end := time.Now().Add(descriptorPatience); NoDescriptors(err) && time.Now().Before(end); {
+	for end := time.Now().Add(descriptorTimeout); NoDescriptors(err) && time.Now().Before(end); {
 		spares.release()
 		if v, err = open(); NoDescriptors(err) {
 			<-time.NewTimer(10 * time.Millisecond).C

@@ -111,15 +111,15 @@ var (
 //
 // A read that hangs does not return until the disk responds, and Shutdown().Error() waits for it.
 type Guard struct {
-	store  Store
-	opts   GuardOptions
-	failed *failure
-	armed  atomic.Bool
-	closed atomic.Bool
-	worker *worker // runs writes, unless the store limits them itself
-	sizer  sizer   // nil if the store does not count bytes
-	keeper *keeper // writes the floor; nil if there is none
-	pins   pins
+	store       Store
+	opts        GuardOptions
+	failed      *failure
+	armed       atomic.Bool
+	closed      atomic.Bool
+	worker      *worker      // runs writes, unless the store limits them itself
+	sizer       sizer        // nil if the store does not count bytes
+	floorWriter *floorWriter // writes the floor; nil if there is none
+	pins        pins
 	// tornVote is set while the stored candidate may belong to an older vote than the stored term.
 	tornVote atomic.Bool
 
@@ -146,7 +146,7 @@ func NewGuard(store Store, o GuardOptions) *Guard {
 		g.worker = startWorker(g.failed)
 	}
 	if o.Floor != nil {
-		g.keeper = startKeeper(o, g.failed)
+		g.floorWriter = startFloorWriter(o, g.failed)
 	}
 	if s, ok := store.(failureReporter); ok {
 		s.OnFailure(g.Fail)
@@ -201,9 +201,9 @@ func (g *Guard) close() error {
 		g.closing = append(g.closing, g.worker.ended)
 	}
 	var floorErr error
-	if g.keeper != nil {
-		floorErr = g.keeper.close()
-		g.closing = append(g.closing, g.keeper.released)
+	if g.floorWriter != nil {
+		floorErr = g.floorWriter.close()
+		g.closing = append(g.closing, g.floorWriter.released)
 	}
 	closer, ok := g.store.(io.Closer)
 	if !ok {

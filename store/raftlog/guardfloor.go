@@ -27,18 +27,18 @@ const noCandidate = "\x00"
 // CheckFloor also detects a crash between the two writes of a vote, which leaves the new term with
 // the previous candidate. Until the next vote, Get then returns a candidate that no member matches.
 func (g *Guard) CheckFloor() (problem string, err error) {
-	if g.keeper == nil {
+	if g.floorWriter == nil {
 		return "", nil
 	}
-	s := g.keeper.floor.State()
+	s := g.floorWriter.floor.State()
 	h, end, err := g.held(s.Index)
 	if err != nil {
 		return "", err
 	}
-	h.Applied = g.keeper.applied()
+	h.Applied = g.floorWriter.applied()
 	problem = s.Check(h)
 	g.tornVote.Store(h.VoteTerm > s.VoteTerm && cutCandidate(h.Candidate) == s.Candidate)
-	k := g.keeper
+	k := g.floorWriter
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.mu.end, k.mu.below = end, problem != ""
@@ -98,10 +98,10 @@ func (g *Guard) stable(key string) (uint64, error) {
 // RaiseStable raises the term and vote in the stable store to those in the floor, so that a member
 // that has lost them never acts in an old term again. Call it before Start.
 func (g *Guard) RaiseStable() error {
-	if g.keeper == nil {
+	if g.floorWriter == nil {
 		return nil
 	}
-	s := g.keeper.floor.State()
+	s := g.floorWriter.floor.State()
 	h, _, err := g.held(0)
 	if err != nil {
 		return err
@@ -124,30 +124,30 @@ func (g *Guard) RaiseStable() error {
 // from the time CheckFloor finds a problem until Whole is called. BelowFloor is safe for concurrent
 // use.
 func (g *Guard) BelowFloor() bool {
-	if g.keeper == nil {
+	if g.floorWriter == nil {
 		return false
 	}
-	g.keeper.mu.Lock()
-	defer g.keeper.mu.Unlock()
-	return g.keeper.mu.below
+	g.floorWriter.mu.Lock()
+	defer g.floorWriter.mu.Unlock()
+	return g.floorWriter.mu.below
 }
 
 // Applied returns the index of the newest entry that the floor records as applied, which means that
 // the entry is committed. It returns 0 if the member lacks something that the floor records.
 func (g *Guard) Applied() uint64 {
-	if g.keeper == nil || g.BelowFloor() {
+	if g.floorWriter == nil || g.BelowFloor() {
 		return 0
 	}
-	return g.keeper.floor.State().Applied
+	return g.floorWriter.floor.State().Applied
 }
 
 // Whole records that the member has recovered everything that was missing. From then on, the floor
 // follows the log. The change is durable when Whole returns. Any error is fatal.
 func (g *Guard) Whole() error {
-	if g.keeper == nil {
+	if g.floorWriter == nil {
 		return nil
 	}
-	if err := g.keeper.whole(); err != nil {
+	if err := g.floorWriter.whole(); err != nil {
 		return g.failed.fail(err)
 	}
 	return nil
@@ -155,15 +155,15 @@ func (g *Guard) Whole() error {
 
 // keepTerm updates the floor after SetUint64.
 func (g *Guard) keepTerm(key []byte, value uint64) error {
-	if g.keeper == nil || string(key) != keyCurrentTerm {
+	if g.floorWriter == nil || string(key) != keyCurrentTerm {
 		return nil
 	}
-	return g.keep("SetUint64", g.keeper.term(value))
+	return g.keep("SetUint64", g.floorWriter.term(value))
 }
 
 // keepVote updates the floor after Set. raft stores a vote's term before its candidate.
 func (g *Guard) keepVote(key, value []byte) error {
-	if g.keeper == nil || string(key) != keyLastVoteCand {
+	if g.floorWriter == nil || string(key) != keyLastVoteCand {
 		return nil
 	}
 	g.tornVote.Store(false)
@@ -171,12 +171,12 @@ func (g *Guard) keepVote(key, value []byte) error {
 	if err != nil {
 		return err
 	}
-	return g.keep("Set", g.keeper.vote(term, value))
+	return g.keep("Set", g.floorWriter.vote(term, value))
 }
 
 // keepCut lowers the floor before the entries from low onwards are deleted.
 func (g *Guard) keepCut(first, low uint64) error {
-	if g.keeper == nil {
+	if g.floorWriter == nil {
 		return nil
 	}
 	low = max(low, first)
@@ -184,7 +184,7 @@ func (g *Guard) keepCut(first, low uint64) error {
 	if err != nil {
 		return err
 	}
-	return g.keep("DeleteRange", g.keeper.lower(low-1, term, low == first))
+	return g.keep("DeleteRange", g.floorWriter.lower(low-1, term, low == first))
 }
 
 // keep handles an error from the floor as if it came from the store.

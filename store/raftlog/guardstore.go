@@ -28,8 +28,8 @@ func (g *Guard) GetLog(index uint64, entry *raft.Log) error {
 // StoreLog implements raft.LogStore.
 func (g *Guard) StoreLog(entry *raft.Log) error {
 	err := g.write("StoreLog", func() error { return g.store.StoreLog(entry) })
-	if err == nil && g.keeper != nil {
-		g.keeper.stored(entry)
+	if err == nil && g.floorWriter != nil {
+		g.floorWriter.stored(entry)
 	}
 	return err
 }
@@ -37,8 +37,8 @@ func (g *Guard) StoreLog(entry *raft.Log) error {
 // StoreLogs implements raft.LogStore.
 func (g *Guard) StoreLogs(entries []*raft.Log) error {
 	err := g.write("StoreLogs", func() error { return g.store.StoreLogs(entries) })
-	if err == nil && g.keeper != nil && len(entries) > 0 {
-		g.keeper.stored(entries[len(entries)-1])
+	if err == nil && g.floorWriter != nil && len(entries) > 0 {
+		g.floorWriter.stored(entries[len(entries)-1])
 	}
 	return err
 }

@@ -31,8 +31,8 @@ func (c ailing) limitLinks(bytes int, slow func(from, to int) bool) (free func()
 }
 
 // writeMegabyte writes a large value through each of the members at the same time.
-func (c ailing) writeMegabyte(patience time.Duration, members ...int) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+func (c ailing) writeMegabyte(timeout time.Duration, members ...int) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	var writers sync.WaitGroup
 	for _, i := range members {

@@ -111,9 +111,9 @@ func fetch(ctx context.Context, url, body string) error {
 func floodEveryPort(t *testing.T, p *process.Process, addrs []string, use func(context.Context) []error) {
 	// It allows for the time that the command needs to accept the flood, which is far less than its
 	// timeouts for idle connections.
-	works := func(when string, patience time.Duration) {
+	works := func(when string, timeout time.Duration) {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		defer cancel()
 		for {
 			failed := slices.DeleteFunc(use(ctx), func(err error) bool { return err == nil })
@@ -121,7 +121,7 @@ func floodEveryPort(t *testing.T, p *process.Process, addrs []string, use func(c
 				return
 			}
 			if time.Sleep(100 * time.Millisecond); ctx.Err() != nil {
-				t.Fatalf("%s: ordinary requests still fail after %v: %v\n%s", when, patience, failed, &p.Log)
+				t.Fatalf("%s: ordinary requests still fail after %v: %v\n%s", when, timeout, failed, &p.Log)
 			}
 		}
 	}

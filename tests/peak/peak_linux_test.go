@@ -21,8 +21,8 @@ import (
 	"github.com/replkv/replkv/queue"
 )
 
-// patience limits each wait. Only a failing test reaches it.
-const patience = time.Minute
+// timeout limits each wait. Only a failing test reaches it.
+const timeout = time.Minute
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -91,7 +91,7 @@ func startCluster(t *testing.T, secret string) (members []*process.Member, probe
 		must(t, m.Start(cmd))
 	}
 	for _, addr := range probes {
-		cluster.Poll(patience, func() bool { err = process.Probe(addr); return err == nil })
+		cluster.Poll(timeout, func() bool { err = process.Probe(addr); return err == nil })
 		must(t, err)
 	}
 	return c.Members, probes
@@ -105,7 +105,7 @@ func command(t *testing.T, name string, members []*process.Member) bool {
 	}
 	ok := true
 	for _, m := range members {
-		if err := m.Await("done: "+name, patience); err != nil {
+		if err := m.Await("done: "+name, timeout); err != nil {
 			t.Error(err)
 			ok = false
 		}
@@ -119,7 +119,7 @@ func awaitJobs(t *testing.T, store concurrency.Store) {
 		if err == nil && left == (queue.Counts{}) {
 			return
 		}
-		if time.Since(began) > patience {
+		if time.Since(began) > timeout {
 			t.Errorf("the queue does not become empty: %+v, %v", left, err)
 			return
 		}

@@ -83,7 +83,7 @@ func startSite(t *testing.T, program, config, prefix string) *site {
 	c, err := process.NewCluster(dir, "1", "2", "3")
 	check(t, err)
 	c.EndWith(t)
-	cfg := client.Config{Endpoints: c.Addrs(), Insecure: true, RequestTimeout: patience}
+	cfg := client.Config{Endpoints: c.Addrs(), Insecure: true, RequestTimeout: timeout}
 	if strings.Contains(config, "https:") {
 		cfg.Insecure = false
 		cfg.Secret = secret.Generate()
@@ -103,7 +103,7 @@ func startSite(t *testing.T, program, config, prefix string) *site {
 		check(t, m.Start(s.command("serve", "--id", m.ID, "--dir", m.Dir, "--peers", c.Table(nil), "--http", addr)))
 	}
 	for _, m := range c.Members {
-		check(t, m.Await("is ready", patience))
+		check(t, m.Await("is ready", timeout))
 	}
 	if cfg.Secret != "" {
 		check(t, s.command("secret", "issue", "shop", "--write", "shop/", "--pem", "shop").Run())

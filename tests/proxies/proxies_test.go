@@ -24,8 +24,8 @@ import (
 )
 
 const (
-	watches  = 300
-	patience = time.Minute // only a failing run reaches it
+	watches = 300
+	timeout = time.Minute // only a failing run reaches it
 )
 
 // These configurations follow docs/client.md. They take the directory, the proxy's address and the
@@ -71,7 +71,7 @@ func check(t *testing.T, err error) {
 func await(t *testing.T, what string, done func() bool) {
 	t.Helper()
 	for began := time.Now(); !done(); time.Sleep(20 * time.Millisecond) {
-		if time.Since(began) > patience {
+		if time.Since(began) > timeout {
 			t.Fatalf("waited in vain for %s", what)
 		}
 	}
@@ -99,7 +99,7 @@ func TestProxies(t *testing.T) {
 				start(m)
 			}
 			for _, m := range c.Members {
-				check(t, m.Await("is ready", patience))
+				check(t, m.Await("is ready", timeout))
 			}
 			front, err := process.NewCluster(dir, name)
 			check(t, err)
@@ -118,7 +118,7 @@ func TestProxies(t *testing.T) {
 					}
 					app.awaitWork()
 					start(m)
-					check(t, m.Await("is ready", patience))
+					check(t, m.Await("is ready", timeout))
 					app.awaitWork()
 				}
 			}
@@ -152,7 +152,7 @@ func startApplication(t *testing.T, addr string) *application {
 	t.Cleanup(func() { cancel(); calls.Wait(); background.Wait(); c.Close() })
 	a := &application{t: t, c: c, table: kv.Table[int64]{Store: c, Prefix: "table/"}, jobs: queue.Queue[int64]{Store: c, Prefix: "jobs/"}}
 	a.orderly.Store(true)
-	ready, end := context.WithTimeout(ctx, patience)
+	ready, end := context.WithTimeout(ctx, timeout)
 	defer end()
 	check(t, c.Ready(ready))
 	a.mirror, err = a.table.Mirror(ctx)
@@ -248,7 +248,7 @@ func (a *application) judge() {
 	a.stop()
 	last, err := a.c.Set(ctx, "last", nil)
 	check(t, err)
-	limited, cancel := context.WithTimeout(ctx, patience)
+	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	check(t, a.mirror.Await(limited, last))
 	stored, err := a.stored(ctx)

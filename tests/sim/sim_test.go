@@ -61,7 +61,7 @@ func TestSim(t *testing.T) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			// This timer uses real time, because nothing inside the bubble would notice if virtual time
 			// stopped.
-			hangs := time.AfterFunc(patience, func() {
+			hangs := time.AfterFunc(timeout, func() {
 				debug.SetTraceback("all")
 				panic(fmt.Sprintf("seed %d hangs", seed))
 			})
@@ -91,8 +91,8 @@ func TestSim(t *testing.T) {
 	}
 }
 
-// patience is the time limit for a seed, which normally takes a few seconds.
-const patience = 4 * time.Minute
+// timeout is the time limit for a seed, which normally takes a few seconds.
+const timeout = 4 * time.Minute
 
 func seedsToRun(t *testing.T) (seeds []uint64) {
 	number := func(s string) uint64 {

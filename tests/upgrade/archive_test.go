@@ -25,7 +25,7 @@ func TestDowntimeWithAnArchive(t *testing.T) {
 	start := func(i int, r release) *member {
 		m := &member{Member: c.Members[i], t: t}
 		op.must(m.Start(exec.Command(r.replkv, slices.Concat(m.args(), flags, r.serveFlags)...)))
-		op.must(m.Await("is ready at "+m.Addr, patience))
+		op.must(m.Await("is ready at "+m.Addr, timeout))
 		op.endpoints = []string{m.Addr}
 		return m
 	}

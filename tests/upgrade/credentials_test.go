@@ -176,7 +176,7 @@ func allMethods() (out []protoreflect.MethodDescriptor) {
 
 // tryEveryMethod calls a member with each kind of caller.
 func tryEveryMethod(t *testing.T, addr, text string) {
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*timeout)
 	defer cancel()
 	db := sure(client.Dial(client.Config{Endpoints: []string{addr}, Secret: text}))
 	defer db.Close()

@@ -118,7 +118,7 @@ func (c *oldCluster) awaitAllExcept(m *member) {
 		out, err = c.try(c.old, "status")
 		return err == nil && strings.Contains(out, "DEGRADED: member "+m.ID+" is down") && len(answering.FindAllString(out, -1)) == len(c.members)
 	}
-	if cluster.Poll(patience, shown) != nil {
+	if cluster.Poll(timeout, shown) != nil {
 		c.t.Fatalf("replkv status: %v, want only member %s to be down in:\n%s", err, m.ID, out)
 	}
 }

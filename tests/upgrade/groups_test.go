@@ -31,7 +31,7 @@ func TestGroupsBesideOldWorkers(t *testing.T) {
 		q: queue.Queue[string]{
 			Store:  db,
 			Prefix: "q/",
-			Drain:  patience,
+			Drain:  timeout,
 		},
 	}
 	value := func(group, n int) string {
@@ -51,8 +51,8 @@ func TestGroupsBesideOldWorkers(t *testing.T) {
 		return err == nil && n == want
 	}
 	startProgram(t, db, "jobs", lastRelease)("work")
-	must(t, cluster.Poll(patience, func() bool { return left(queue.Counts{Delayed: groups * (jobsOfGroup - 1)}) }))
-	must(t, cluster.Poll(10*patience, func() bool {
+	must(t, cluster.Poll(timeout, func() bool { return left(queue.Counts{Delayed: groups * (jobsOfGroup - 1)}) }))
+	must(t, cluster.Poll(10*timeout, func() bool {
 		shift, stop := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		defer stop()
 		r.q.Work(shift, 2, r.tally)

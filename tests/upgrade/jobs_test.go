@@ -23,7 +23,7 @@ func TestSharedQueue(t *testing.T) {
 	t.Parallel()
 	const century = 100 * 365 * 24 * time.Hour
 	db := replkvtest.Open(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 10*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 10*timeout)
 	defer cancel()
 	old := startProgram(t, db, "jobs", lastRelease)
 	q := queue.Queue[string]{Store: db, Prefix: "q/", MaxAttempts: 2, Backoff: func(int) time.Duration { return 0 }}
@@ -35,7 +35,7 @@ func TestSharedQueue(t *testing.T) {
 	}
 	var last *queue.Job[string]
 	work := func(do func() error) string { // one job
-		ctx, stop := context.WithTimeout(ctx, patience)
+		ctx, stop := context.WithTimeout(ctx, timeout)
 		defer stop()
 		last = new(queue.Job[string])
 		q.Work(ctx, 1, func(_ context.Context, job *queue.Job[string]) error { last = job; stop(); return do() })

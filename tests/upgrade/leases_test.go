@@ -28,7 +28,7 @@ func (o *operator) must(err error) {
 }
 
 func (o *operator) dial(endpoints ...string) *client.Client {
-	db, err := client.Dial(client.Config{Endpoints: endpoints, Insecure: true, RequestTimeout: patience})
+	db, err := client.Dial(client.Config{Endpoints: endpoints, Insecure: true, RequestTimeout: timeout})
 	o.must(err)
 	o.t.Cleanup(func() { db.Close() })
 	return db
@@ -68,7 +68,7 @@ func (e *expiring) expire() {
 	ctx := e.op.t.Context()
 	_, err := e.db.Set(ctx, e.item.Key, nil, kv.TTL(time.Second))
 	e.op.must(err)
-	e.op.must(cluster.Poll(patience, func() bool {
+	e.op.must(cluster.Poll(timeout, func() bool {
 		items, err := e.db.GetMany(ctx, e.item.Key)
 		return err == nil && len(items) == 0
 	}))

@@ -21,7 +21,7 @@ import (
 func TestShutdownWith(t *testing.T) {
 	op := newOperator(t)
 	op.startMembers()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
@@ -45,7 +45,7 @@ func TestShutdownWith(t *testing.T) {
 	must(t, db.RegisterClient(srv, replkv.Authorize(func(context.Context, replkv.Access) error { return useStore() })))
 	go srv.Serve(replkv.LimitListener(l, 0))
 	must(t, db.Ready(ctx))
-	must(t, cluster.Poll(patience, func() bool { return db.TransferLeadership(ctx, "new") == nil }))
+	must(t, cluster.Poll(timeout, func() bool { return db.TransferLeadership(ctx, "new") == nil }))
 
 	c, err := client.Dial(client.Config{Endpoints: []string{l.Addr().String()}, Insecure: true})
 	must(t, err)

@@ -73,7 +73,7 @@ func (o *operator) startEach(processes []*process.Member) {
 }
 
 func (o *operator) try(r release, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(o.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(o.t.Context(), timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, r.replkv, args...)
 	cmd.Env = append(os.Environ(), "REPLKV_ENDPOINTS="+strings.Join(o.endpoints, ","))
@@ -89,7 +89,7 @@ func (o *operator) until(text string, r release, args ...string) {
 	o.t.Helper()
 	var out string
 	var err error
-	if cluster.Poll(patience, func() bool { out, err = o.try(r, args...); return err == nil && strings.Contains(out, text) }) != nil {
+	if cluster.Poll(timeout, func() bool { out, err = o.try(r, args...); return err == nil && strings.Contains(out, text) }) != nil {
 		o.t.Fatalf("replkv %q: %v, want %q in:\n%s", args, err, text, out)
 	}
 }
@@ -107,7 +107,7 @@ func (o *operator) work() {
 	o.t.Helper()
 	for _, l := range o.loads {
 		goal := l.count() + 500
-		if err := cluster.Poll(patience, func() bool { return l.count() >= goal }); err != nil {
+		if err := cluster.Poll(timeout, func() bool { return l.count() >= goal }); err != nil {
 			o.t.Fatalf("a client makes no progress: %v", err)
 		}
 	}

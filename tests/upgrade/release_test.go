@@ -104,8 +104,8 @@ func sourceOf(t *testing.T, commit string) string {
 	return dir
 }
 
-// patience limits each wait. Only a failing test reaches it.
-const patience = time.Minute
+// timeout limits each wait. Only a failing test reaches it.
+const timeout = time.Minute
 
 // member is a member that each start may run with another release.
 type member struct {
@@ -138,7 +138,7 @@ func (m *member) launch(r release) {
 
 func (m *member) awaitReady() {
 	m.t.Helper()
-	if err := m.Await("is ready at "+m.Addr, patience); err != nil {
+	if err := m.Await("is ready at "+m.Addr, timeout); err != nil {
 		m.t.Fatal(err)
 	}
 }

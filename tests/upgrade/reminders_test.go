@@ -67,7 +67,7 @@ func TestReminders(t *testing.T) {
 		}
 		time.Sleep(time.Duration(r.rng.IntN(10)) * time.Millisecond)
 	}
-	must(t, cluster.Poll(patience, func() bool {
+	must(t, cluster.Poll(timeout, func() bool {
 		n, err := r.q.Counts(ctx)
 		return err == nil && n == queue.Counts{}
 	}))

@@ -59,7 +59,7 @@ func (s *site) must(err error) {
 // eventually repeats check, at a pace that costs little, until it passes.
 func (s *site) eventually(check func() error) {
 	s.t.Helper()
-	deadline := time.Now().Add(2 * patience) // each lost leader can extend a lease
+	deadline := time.Now().Add(2 * timeout) // each lost leader can extend a lease
 	for err := check(); err != nil; err = check() {
 		if time.Now().After(deadline) {
 			s.must(err)
@@ -83,7 +83,7 @@ func (s *site) command(r release, args ...string) (out string) {
 func (s *site) dial(endpoints ...string) *client.Client {
 	secret, err := os.ReadFile(s.secretFile)
 	s.must(err)
-	db, err := client.Dial(client.Config{Endpoints: endpoints, Secret: string(secret), RequestTimeout: patience})
+	db, err := client.Dial(client.Config{Endpoints: endpoints, Secret: string(secret), RequestTimeout: timeout})
 	s.must(err)
 	s.t.Cleanup(func() { db.Close() })
 	return db
@@ -104,7 +104,7 @@ func (s *site) open(app string) {
 		s.start(m, app)
 	}
 	// A restored cluster moves the beginning of its history before its first write.
-	s.must(s.Members[0].Await("the member is ready", patience))
+	s.must(s.Members[0].Await("the member is ready", timeout))
 	first := s.dial(s.Members[0].Addr)
 	_, err := first.Set(s.t.Context(), "opened", []byte(s.name))
 	s.must(err)
@@ -202,7 +202,7 @@ func (s *site) endTraffic() {
 		s.must(m.In.Close())
 	}
 	for _, m := range s.Members {
-		s.must(m.Await("the traffic has ended", patience))
+		s.must(m.Await("the traffic has ended", timeout))
 	}
 }
 

@@ -65,7 +65,7 @@ func startReplica(t *testing.T, m *process.Member, r release, join []string) *re
 func (r *replica) awaitReady() {
 	r.t.Helper()
 	var err error
-	if cluster.Poll(patience, func() bool { err = process.Probe(r.probes); return err == nil }) != nil {
+	if cluster.Poll(timeout, func() bool { err = process.Probe(r.probes); return err == nil }) != nil {
 		r.t.Fatalf("member %s is not ready: %v", r.ID, err)
 	}
 }

@@ -33,7 +33,7 @@ var ofTheLog = []mutant{
 	},
 	{
 		name: "the floor is never written",
-		file: "store/raftlog/keeper.go",
+		file: "store/raftlog/floor_writer.go",
 		old:  "if s := change(old); s != old {",
 		new:  "if s := change(old); s != old && s.Term > s.Term {",
 		by:   trial{pkg: "store/raftlog", run: "^TestFloorNoticesLostEnd$", why: `CheckFloor = ""`},

@@ -37,8 +37,8 @@ const (
 	// callTime is how long calls in progress may continue before the store is shut down. Calls that
 	// wait for a lock or an election would continue for much longer.
 	callTime = time.Second
-	// peerPatience is how long another member may take for its handshake. Members allow a slow link this long.
-	peerPatience = time.Minute
+	// peerTimeout is how long another member may take for its handshake. Members allow a slow link this long.
+	peerTimeout = time.Minute
 	// maxScrapers limits the connections to --listen-metrics-urls.
 	maxScrapers = 128
 	// usersKey is where package etcd keeps the hashes of passwords, and the secret that signs tokens.
@@ -190,7 +190,7 @@ func (n *node) servePeers() error {
 		return err
 	}
 	n.roster.Register(n.peerServer)
-	grpcSide, webSide := split(replkv.LimitListener(n.peers.start(), 0), n.peerTLS, peerPatience, n.failedHandshake)
+	grpcSide, webSide := split(replkv.LimitListener(n.peers.start(), 0), n.peerTLS, peerTimeout, n.failedHandshake)
 	go func() { n.served <- n.peerServer.Serve(grpcSide) }()
 	n.serveWeb(webSide, peerHandler(n.db, n.roster))
 	return nil

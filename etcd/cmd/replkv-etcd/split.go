@@ -14,7 +14,7 @@ import (
 
 // split serves gRPC and HTTP/1.1 on the same ports, as etcd does. l must accept from listeners. A connection
 // has the given time to send its first bytes. failed gets the errors of TLS handshakes.
-func split(l net.Listener, cfg *tls.Config, patience time.Duration, failed func(net.Addr, error)) (http2, http1 *side) {
+func split(l net.Listener, cfg *tls.Config, timeout time.Duration, failed func(net.Addr, error)) (http2, http1 *side) {
 	closed, once := make(chan struct{}), sync.Once{}
 	closeAll := func() error {
 		once.Do(func() { close(closed) })
@@ -31,7 +31,7 @@ func split(l net.Listener, cfg *tls.Config, patience time.Duration, failed func(
 				return
 			}
 			go func() {
-				raw.SetDeadline(time.Now().Add(patience))
+				raw.SetDeadline(time.Now().Add(timeout))
 				conn, protocol, err := recognize(raw, cfg, failed)
 				if err != nil {
 					raw.Close()

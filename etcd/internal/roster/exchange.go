@@ -22,8 +22,8 @@ var ErrNoMajority = errors.New("no majority of the voters has answered")
 
 const (
 	service = "replkv.etcd.Roster"
-	// patience is how long an exchange waits for members that it does not need for a majority.
-	patience = 500 * time.Millisecond
+	// timeout is how long an exchange waits for members that it does not need for a majority.
+	timeout = 500 * time.Millisecond
 	// exchangeTimeout is how long it waits for the others.
 	exchangeTimeout = 5 * time.Second
 )
@@ -144,7 +144,7 @@ func (r *Roster) exchange(ctx context.Context, cluster [16]byte) error {
 		}()
 	}
 	var failed error
-	late := time.After(patience)
+	late := time.After(timeout)
 	for waiting := len(members); waiting > 0 && (late != nil || votes <= voters/2); {
 		select {
 		case <-late:
@@ -173,7 +173,7 @@ func (r *Roster) Refresh(ctx context.Context) error {
 
 // Glance is like Refresh, but does not wait long for a majority.
 func (r *Roster) Glance(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	r.Refresh(ctx)
 }
@@ -181,7 +181,7 @@ func (r *Roster) Glance(ctx context.Context) {
 // CatchUp fetches the changes that a member has missed while it was down, such as its new peer
 // URLs. It is for use before Attach. Members that do not answer soon are skipped.
 func (r *Roster) CatchUp(ctx context.Context, id string, cluster [16]byte) {
-	ctx, cancel := context.WithTimeout(ctx, 2*patience)
+	ctx, cancel := context.WithTimeout(ctx, 2*timeout)
 	defer cancel()
 	r.self.ID = id
 	r.exchange(ctx, cluster)

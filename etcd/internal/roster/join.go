@@ -87,7 +87,7 @@ func (r *Roster) askAny(ctx context.Context, others []replkv.Member, request mes
 		select {
 		case <-ctx.Done():
 			return message{}, ctx.Err()
-		case <-time.After(patience):
+		case <-time.After(timeout):
 		}
 	}
 }

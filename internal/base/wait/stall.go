@@ -7,18 +7,18 @@ import (
 
 // Stall cancels a call that makes no progress.
 type Stall struct {
-	timer    *time.Timer
-	patience time.Duration
+	timer   *time.Timer
+	timeout time.Duration
 }
 
 // CancelOnStall calls cancel with cause when patience has passed without progress. The caller must
 // stop the Stall.
-func CancelOnStall(cancel context.CancelCauseFunc, patience time.Duration, cause error) Stall {
-	return Stall{time.AfterFunc(patience, func() { cancel(cause) }), patience}
+func CancelOnStall(cancel context.CancelCauseFunc, timeout time.Duration, cause error) Stall {
+	return Stall{time.AfterFunc(timeout, func() { cancel(cause) }), timeout}
 }
 
 // Progress starts the patience over, also after Stop.
-func (s Stall) Progress() { s.timer.Reset(s.patience) }
+func (s Stall) Progress() { s.timer.Reset(s.timeout) }
 
 // Allow is like Progress, for one step that has its own limit.
 func (s Stall) Allow(d time.Duration) { s.timer.Reset(d) }
@@ -29,10 +29,10 @@ func (s Stall) Stop() bool { return s.timer.Stop() }
 // UnlessStalled returns the result of fn, or cause if fn has not called progress for patience, or
 // the cause of ctx. fn runs on its own goroutine, and may outlive the call. That suits the handler
 // of a gRPC stream, whose blocked Send ends only when the handler has returned.
-func UnlessStalled(ctx context.Context, patience time.Duration, cause error, fn func(ctx context.Context, progress func()) error) error {
+func UnlessStalled(ctx context.Context, timeout time.Duration, cause error, fn func(ctx context.Context, progress func()) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stall := CancelOnStall(cancel, patience, cause)
+	stall := CancelOnStall(cancel, timeout, cause)
 	defer stall.Stop()
 	done := make(chan error, 1)
 	go func() { done <- fn(ctx, stall.Progress) }()

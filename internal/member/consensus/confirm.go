@@ -66,7 +66,7 @@ func (c *confirmer) confirm(ctx context.Context) (index, term uint64, err error)
 	}
 	c.alone.Store(len(voters) == 1)
 	round := c.begin(voters)
-	timeout := time.NewTimer(n.patience())
+	timeout := time.NewTimer(n.timeout())
 	defer timeout.Stop()
 	for {
 		acked, yes, stale := c.count(voters, round, term)
@@ -89,7 +89,7 @@ func (c *confirmer) confirm(ctx context.Context) (index, term uint64, err error)
 // awaitFirstCommand waits until a new leader has applied a command of its term, or no longer leads.
 func (c *confirmer) awaitFirstCommand(ctx context.Context) {
 	n := c.node
-	ctx, cancel := context.WithTimeout(ctx, n.patience())
+	ctx, cancel := context.WithTimeout(ctx, n.timeout())
 	defer cancel()
 	leader, leadership := n.leader.current()
 	for leader.Self {

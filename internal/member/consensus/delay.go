@@ -84,7 +84,7 @@ func (d *delays) run() {
 		n.retime()
 		n.log.reportStall()
 		peaks.note(n.cfg.Busy.Latency())
-		latency.limit = n.patience()
+		latency.limit = n.timeout()
 		commit, applied := n.Raft().CommitIndex(), n.cfg.State.State().Index
 		// Before the first command of a term, the commit index may be a no-op, which is never
 		// applied.

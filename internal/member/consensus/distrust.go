@@ -57,7 +57,7 @@ type distrust struct {
 
 // LeaderReport is the result of a probe of the leader.
 type LeaderReport struct {
-	transport.Condition
+	transport.ProbeReply
 	Err error
 
 	term uint64
@@ -140,7 +140,7 @@ func (d *distrust) check() {
 	asked := time.Now()
 	report := d.probe(id, addr, term)
 	fault := d.fault(report)
-	if fault != nil && d.link.asSlow(n, id, report.Condition) {
+	if fault != nil && d.link.asSlow(n, id, report.ProbeReply) {
 		fault = nil
 	}
 	lasts, votes := d.lasts(fault, asked), n.IsVoter(n.cfg.ID) && n.voter.MayVote() == nil
@@ -162,7 +162,7 @@ func (d *distrust) check() {
 
 func (d *distrust) probe(leader, addr string, term uint64) *LeaderReport {
 	r, began := &LeaderReport{term: term}, time.Now()
-	if r.Condition, r.Err = d.node.cfg.Peers.Probe(d.node.cfg.Ctx, leader, addr); r.Err == nil {
+	if r.ProbeReply, r.Err = d.node.cfg.Peers.Probe(d.node.cfg.Ctx, leader, addr); r.Err == nil {
 		d.node.distances.note(leader, began)
 		d.node.observer.Reached(leader, nil)
 	}
@@ -231,7 +231,7 @@ func (n *Node) otherFollowers(voters []raft.Server, leader string) []raft.Server
 func (d *distrust) replace(leader, addr string, term uint64) {
 	afterTrust := d.doublings == 0
 	d.doublings = min(d.doublings+1, maxDoublings)
-	d.refusal.Store(&refusal{leader, addr, term, time.Now().Add(timeouts.Refuse.Of(d.node.patience()))})
+	d.refusal.Store(&refusal{leader, addr, term, time.Now().Add(timeouts.Refuse.Of(d.node.timeout()))})
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for id, r := range d.replaced {
@@ -251,7 +251,7 @@ func (d *distrust) replace(leader, addr string, term uint64) {
 // its fault ends.
 func (d *distrust) relent() bool {
 	s, r := d.refusal.Load(), &LeaderReport{}
-	r.Condition, r.Err = d.node.cfg.Peers.Probe(d.node.cfg.Ctx, s.leader, s.addr)
+	r.ProbeReply, r.Err = d.node.cfg.Peers.Probe(d.node.cfg.Ctx, s.leader, s.addr)
 	ctx, cancel := context.WithTimeout(d.node.cfg.Ctx, d.node.cfg.Busy.Allow(d.takes(timeouts.Round))) // a silent voter must not prolong the refusal
 	defer cancel()
 	if d.fault(r) != nil || d.quorumDistrusts(ctx, s.leader, s.term) {
@@ -268,9 +268,9 @@ func (d *distrust) refuses(term uint64) bool {
 
 var errDistrusted = errors.New("a majority has found that the leader does not work properly, and elects another one")
 
-// Condition returns this member's answer to a probe, without what it knows about the followers.
-func (n *Node) Condition() transport.Condition {
-	return transport.Condition{Delay: n.delays.current(), Distrusts: n.distrust.term.Load(), Sending: n.delays.onTheirWay()}
+// ProbeReply returns this member's answer to a probe, without what it knows about the followers.
+func (n *Node) ProbeReply() transport.ProbeReply {
+	return transport.ProbeReply{Delay: n.delays.current(), Distrusts: n.distrust.term.Load(), Sending: n.delays.onTheirWay()}
 }
 
 // LeaderReport returns a follower's latest probe of the current leader. It is zero before the

@@ -77,7 +77,7 @@ func (g *gap) began(st store.State) (_ time.Time, counts bool) {
 	old := st.Clock
 	since := g.since.Load()
 	switch {
-	case old.Restored && cfg.Revived != nil && cfg.Revived(st): // for a store without a disk, that is an ordinary restart
+	case old.Restored && cfg.AutoRestored != nil && cfg.AutoRestored(st): // for a store without a disk, that is an ordinary restart
 	case old.Restored:
 		cfg.Logger.Info(uncounted, "reason", "the store was restored by hand, or from a chosen timeline")
 		return time.Time{}, false

@@ -54,7 +54,7 @@ func (g *goneWatch) run() {
 		}
 		l, leadership := n.leader.current()
 		e := n.LastElection()
-		if l.ID != "" && !l.Self && l.ID == e.LeaderID && e.Term > g.stood && n.IsVoter(n.cfg.ID) && g.peers.LostSince(l.ID, time.Now().Add(-n.patience())) {
+		if l.ID != "" && !l.Self && l.ID == e.LeaderID && e.Term > g.stood && n.IsVoter(n.cfg.ID) && g.peers.LostSince(l.ID, time.Now().Add(-n.timeout())) {
 			g.check(leadership, l, e)
 			if g.vacant.Load() {
 				g.rankAgain(e)
@@ -195,7 +195,7 @@ func (g *goneWatch) awaitDelay(ctx context.Context, leader string, own transport
 			latest[r.ID] = r
 		}
 		since := cmp.Or(agreed, time.Now())
-		reported := election.Vacancy{Own: own, Others: slices.Collect(maps.Values(latest)), Voters: len(voters),
+		reported := election.Reports{Own: own, Others: slices.Collect(maps.Values(latest)), Voters: len(voters),
 			Missing: len(latest) < len(others), Exchange: since.Sub(began)}
 		due = nil
 		if delay, campaigns := n.timing().Delay(reported, chance); campaigns {
@@ -243,8 +243,8 @@ func (g *goneWatch) will() transport.Will {
 // prepare opens the connection to a member that may soon be this one's leader or follower. Its
 // handshakes then overlap with the election.
 func (n *Node) prepare(id string) {
-	if n.cfg.Vacancy != nil {
-		n.cfg.Vacancy.Prepare(id)
+	if n.cfg.Failover != nil {
+		n.cfg.Failover.Prepare(id)
 	}
 }
 

@@ -146,7 +146,7 @@ func (w *leaderWatch) changed(before, now string, oldTerm, term uint64) {
 func (w *leaderWatch) handingOver(leader string) bool {
 	n := w.node
 	if handed := w.handed.Load(); leader == n.cfg.ID {
-		return handed != nil && time.Since(*handed) < n.patience()
+		return handed != nil && time.Since(*handed) < n.timeout()
 	}
 	return leader != "" && (w.asked.Load() || time.Since(n.Raft().LastContact()) < 5*n.cfg.HeartbeatInterval)
 }

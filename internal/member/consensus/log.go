@@ -121,7 +121,7 @@ func (l *watchedLog) pending() time.Duration {
 
 // reportStall reports when a write has become slow, and when it has finished. One goroutine must call it regularly.
 func (l *watchedLog) reportStall() {
-	switch p, limit := l.pending(), l.node.patience(); {
+	switch p, limit := l.pending(), l.node.timeout(); {
 	case p > limit && l.stalled == 0:
 		l.stalled = p
 		l.node.cfg.Logger.Warn("slow write to the raft log", "so far", p)

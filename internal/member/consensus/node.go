@@ -43,11 +43,11 @@ type Config struct {
 	Logger *slog.Logger
 
 	Leases *leasetable.Table // the state's
-	// Revived reports whether the time since the end of a restored state counts like any other downtime. It may be nil.
-	Revived func(founded store.State) bool
+	// AutoRestored reports whether the time since the end of a restored state counts like any other downtime. It may be nil.
+	AutoRestored func(founded store.State) bool
 
-	// Vacancy lets the node replace a leader at once when its process has ended. It may be nil.
-	Vacancy *transport.Failover
+	// Failover lets the node replace a leader at once when its process has ended. It may be nil.
+	Failover *transport.Failover
 
 	// Ctx is canceled when the member stops. Calls made after that return its cause.
 	Ctx context.Context
@@ -125,8 +125,8 @@ func New(cfg Config) *Node {
 	n.distances = &distances{node: n, trips: map[string]*flight.RoundTrip{}}
 	n.distrust = &distrust{node: n, replaced: map[string]replacement{}}
 	n.preVotes = &preVotes{node: n, asking: map[string]int{}, retry: make(chan struct{})}
-	if n.gone = (&goneWatch{node: n, peers: cfg.Vacancy, refusals: make(chan struct{}, 1)}); cfg.Vacancy != nil {
-		cfg.Vacancy.Answer(answers{n})
+	if n.gone = (&goneWatch{node: n, peers: cfg.Failover, refusals: make(chan struct{}, 1)}); cfg.Failover != nil {
+		cfg.Failover.Answer(answers{n})
 	}
 	n.log.rebase(cfg.State.State())
 	n.Applied(cfg.State.State())
@@ -177,8 +177,8 @@ func (n *Node) Start(m Machine, v Voter, o Observer) error {
 	})
 }
 
-// patience returns how long a peer may take to answer a request.
-func (n *Node) patience() time.Duration { return n.cfg.Busy.Allow(n.cfg.ElectionTimeout) }
+// timeout returns how long a peer may take to answer a request.
+func (n *Node) timeout() time.Duration { return n.cfg.Busy.Allow(n.cfg.ElectionTimeout) }
 
 // replay reapplies entries that had been applied before a crash, but whose effects were lost from
 // the state. raft would apply them only once there is a leader, and local reads would miss them
@@ -216,7 +216,7 @@ func (n *Node) Run() {
 		n.cfg.Go(n.leader.watchSilence)
 		n.cfg.Go(n.distrust.run)
 	}
-	if !n.cfg.Alone && n.cfg.Vacancy != nil {
+	if !n.cfg.Alone && n.cfg.Failover != nil {
 		n.cfg.Go(n.gone.run)
 	}
 	n.cfg.Go(n.reads.run)

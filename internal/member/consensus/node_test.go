@@ -175,12 +175,12 @@ func (peers) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.Appe
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-func (p peers) Probe(ctx context.Context, id, _ string) (transport.Condition, error) {
+func (p peers) Probe(ctx context.Context, id, _ string) (transport.ProbeReply, error) {
 	if p.net.silent.Load() == id {
 		wait.Pause(ctx, nil, p.net.nodes[id].cfg.ElectionTimeout)
-		return transport.Condition{}, context.DeadlineExceeded
+		return transport.ProbeReply{}, context.DeadlineExceeded
 	}
-	return p.net.nodes[id].Condition(), nil
+	return p.net.nodes[id].ProbeReply(), nil
 }
 
 func (peers) LinkSpeed(context.Context, string, string) (int64, error) { return 1 << 30, nil }

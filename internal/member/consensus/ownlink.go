@@ -21,7 +21,7 @@ type ownLink struct {
 
 // asSlow reports whether the leader's delay comes from large messages that this member would not
 // send much faster. An election would then only make their transfer start over.
-func (l *ownLink) asSlow(n *Node, leader string, c transport.Condition) bool {
+func (l *ownLink) asSlow(n *Node, leader string, c transport.ProbeReply) bool {
 	if c.Sending == 0 {
 		return false
 	}

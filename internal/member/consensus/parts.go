@@ -24,7 +24,7 @@ type Peers interface {
 	Forward(ctx context.Context, id, addr string, batch []byte) (result []byte, index uint64, err error)
 	ReadIndex(ctx context.Context, id, addr string, confirmed uint64) (index, term uint64, err error)
 	Confirm(ctx context.Context, id, addr string, term uint64) (current uint64, voter bool, err error)
-	Probe(ctx context.Context, id, addr string) (transport.Condition, error)
+	Probe(ctx context.Context, id, addr string) (transport.ProbeReply, error)
 	LinkSpeed(ctx context.Context, id, addr string) (bytesPerSecond int64, err error)
 	SendAhead(commit uint64, entries []*raft.Log)
 	SendCommit(index, term uint64)

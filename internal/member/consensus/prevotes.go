@@ -109,7 +109,7 @@ func (t *watchedTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddres
 	n.prepare(string(id))
 	stands := func() bool { return n.Raft().State() == raft.Candidate && n.Raft().CurrentTerm()+1 == req.Term }
 	// Do not ask more often than this, because the other member logs every refusal.
-	for began, pause := time.Now(), timeouts.PollWaiting.Of(n.patience()); ; pause = timeouts.PollPeer.Of(n.patience()) {
+	for began, pause := time.Now(), timeouts.PollWaiting.Of(n.timeout()); ; pause = timeouts.PollPeer.Of(n.timeout()) {
 		granted, retry := n.preVotes.ask(string(id), req.Term, func() bool {
 			err = t.Peers.RequestPreVote(id, to, req, resp)
 			t.note(id, err)

@@ -33,7 +33,7 @@ func (s *successors) check(n *Node, leader string, faultySince time.Time) {
 	}
 	s.checked = faultySince
 	n.cfg.Go(func() {
-		ctx, cancel := context.WithTimeout(n.cfg.Ctx, timeouts.CheckLinksWithin.Of(n.patience()))
+		ctx, cancel := context.WithTimeout(n.cfg.Ctx, timeouts.CheckLinksWithin.Of(n.timeout()))
 		defer cancel()
 		s.doubted.Store(new(doubted(others, wait.All(others, func(v raft.Server) bool {
 			_, err := n.cfg.Peers.LinkSpeed(ctx, string(v.ID), string(v.Address))

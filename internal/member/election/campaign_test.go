@@ -47,10 +47,10 @@ func TestWaits(t *testing.T) {
 	gone := func(id string) transport.FailoverReport {
 		return transport.FailoverReport{ID: id, Will: transport.Willing, Gone: true}
 	}
-	among := func(own string, missing bool) Vacancy {
-		return Vacancy{Own: gone(own), Others: []transport.FailoverReport{gone("b")}, Voters: 3, Missing: missing, Exchange: 10 * ms}
+	among := func(own string, missing bool) Reports {
+		return Reports{Own: gone(own), Others: []transport.FailoverReport{gone("b")}, Voters: 3, Missing: missing, Exchange: 10 * ms}
 	}
-	delay := func(timing Timing, v Vacancy) time.Duration {
+	delay := func(timing Timing, v Reports) time.Duration {
 		pause, campaigns := defaults(timing).Delay(v, 0)
 		if !campaigns {
 			t.Errorf("no campaign for %+v", v)

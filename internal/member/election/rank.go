@@ -9,8 +9,8 @@ import (
 	"github.com/replkv/replkv/transport"
 )
 
-// Vacancy is what the followers of a leader that is gone have reported.
-type Vacancy struct {
+// Reports is what the followers of a leader that is gone have reported.
+type Reports struct {
 	Own      transport.FailoverReport
 	Others   []transport.FailoverReport // of those that have answered or failed to
 	Voters   int
@@ -27,7 +27,7 @@ func (t Timing) RankAgain() time.Duration { return 3 * t.step() }
 
 // Delay reports whether the member campaigns for a vacancy, and how long it lets others go first
 // after a majority has agreed. chance is a random number from 0 up to 1.
-func (t Timing) Delay(v Vacancy, chance float64) (pause time.Duration, campaigns bool) {
+func (t Timing) Delay(v Reports, chance float64) (pause time.Duration, campaigns bool) {
 	rank, ok := v.rank()
 	if !ok {
 		return 0, false
@@ -55,7 +55,7 @@ func precedes(a, b transport.FailoverReport) bool {
 // rank returns how many of the other followers campaign before this member. ok is false if it must
 // not campaign on these reports: it needs a majority of the voters that find the leader gone, and
 // whose logs allow them to vote for it.
-func (v *Vacancy) rank() (rank int, ok bool) {
+func (v *Reports) rank() (rank int, ok bool) {
 	own, votes := v.Own, 1
 	for _, r := range v.Others {
 		switch {

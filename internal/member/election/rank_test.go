@@ -10,7 +10,7 @@ import (
 )
 
 func rankOf(own transport.FailoverReport, others []transport.FailoverReport, voters int) (rank int, ok bool) {
-	return (&Vacancy{Own: own, Others: others, Voters: voters}).rank()
+	return (&Reports{Own: own, Others: others, Voters: voters}).rank()
 }
 
 func TestRank(t *testing.T) {

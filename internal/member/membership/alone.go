@@ -17,24 +17,24 @@ import (
 // would remove no risk, and would block the replacement of a failed member.
 
 // stopFoundingAdvice says how to change the settings of such a member.
-func (g *Group) stopFoundingAdvice() string {
-	return fmt.Sprintf("restart it with the same ID (--id %s), and Join (--join) or Peers (--peers) naming the others", g.cfg.ID)
+func (mgr *Manager) stopFoundingAdvice() string {
+	return fmt.Sprintf("restart it with the same ID (--id %s), and Join (--join) or Peers (--peers) naming the others", mgr.cfg.ID)
 }
 
 // checkMayGrow returns an error if the leader must not add a member to table.
-func (g *Group) checkMayGrow(table kv.Membership) error {
-	if !g.cfg.StaysAlone || len(table.Members) > 1 {
+func (mgr *Manager) checkMayGrow(table kv.Membership) error {
+	if !mgr.cfg.StaysAlone || len(table.Members) > 1 {
 		return nil
 	}
 	err := fmt.Errorf("%w: member %s adds no second member, because it lists only itself, and would start an empty cluster if it lost its disk: %s",
-		kv.ErrUnsafeChange, g.cfg.ID, g.stopFoundingAdvice())
-	g.refusedToGrow.Do(func() { g.cfg.Logger.Warn("refused a new member", "error", err) }) // a newcomer keeps asking
+		kv.ErrUnsafeChange, mgr.cfg.ID, mgr.stopFoundingAdvice())
+	mgr.refusedToGrow.Do(func() { mgr.cfg.Logger.Warn("refused a new member", "error", err) }) // a newcomer keeps asking
 	return err
 }
 
 // warnIfListedAlone runs once at each start.
-func (g *Group) warnIfListedAlone() {
-	if g.cfg.StaysAlone && len(g.Members()) > 1 {
-		g.cfg.Logger.Warn("this member would start an empty cluster if it lost its directory, because its settings list only itself", "advice", g.stopFoundingAdvice())
+func (mgr *Manager) warnIfListedAlone() {
+	if mgr.cfg.StaysAlone && len(mgr.Members()) > 1 {
+		mgr.cfg.Logger.Warn("this member would start an empty cluster if it lost its directory, because its settings list only itself", "advice", mgr.stopFoundingAdvice())
 	}
 }

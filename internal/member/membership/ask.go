@@ -15,21 +15,21 @@ import (
 // Ask asks the leader to make a change or to return the members. Changes are idempotent, so Ask
 // retries until ctx is done. A conditional change is only retried if no earlier attempt can have
 // had an effect.
-func (g *Group) Ask(ctx context.Context, req *peerpb.ChangeRequest) (table kv.Membership, err error) {
-	if err := g.check(req); err != nil {
+func (mgr *Manager) Ask(ctx context.Context, req *peerpb.ChangeRequest) (table kv.Membership, err error) {
+	if err := mgr.check(req); err != nil {
 		return table, WithOutcome(kv.OutcomeNotDone, err)
 	}
 	toAny := req.GetKind() == peerpb.ChangeKind_CHANGE_TRANSFER && req.GetId() == ""
 	asked := "" // the last leader that may have made the change
-	maybe, err := g.cfg.Node.AtLeader(ctx, func(ctx context.Context, l consensus.Leader) (err error) {
+	maybe, err := mgr.cfg.Node.AtLeader(ctx, func(ctx context.Context, l consensus.Leader) (err error) {
 		switch {
 		case toAny && asked != "" && asked != l.ID:
 			return nil // an earlier attempt succeeded; another would make the new leader transfer leadership too
 		case l.Self:
-			table, err = g.members.change(ctx, req)
+			table, err = mgr.members.change(ctx, req)
 		default:
 			var resp *peerpb.ChangeResponse
-			resp, err = g.cfg.Peers.Change(ctx, l.ID, l.Addr, req)
+			resp, err = mgr.cfg.Peers.Change(ctx, l.ID, l.Addr, req)
 			table = TableOf(resp)
 		}
 		if asked != "" && req.GetKind() == peerpb.ChangeKind_CHANGE_REMOVE && errors.Is(err, kv.ErrMemberNotFound) {
@@ -43,7 +43,7 @@ func (g *Group) Ask(ctx context.Context, req *peerpb.ChangeRequest) (table kv.Me
 		return (asked != "" && req.GetConditional()) || (req.GetKind() != peerpb.ChangeKind_CHANGE_MEMBERS && !retriable(err))
 	})
 	if why := transport.RefusedAs(err); why != nil {
-		err = fmt.Errorf("%w accepts requests from %s: %v", kv.ErrNoLeader, g.cfg.ID, why)
+		err = fmt.Errorf("%w accepts requests from %s: %v", kv.ErrNoLeader, mgr.cfg.ID, why)
 	}
 	switch {
 	case err == nil:
@@ -69,17 +69,17 @@ func retriable(err error) bool {
 }
 
 // check validates a request. Joins are checked later.
-func (g *Group) check(req *peerpb.ChangeRequest) error {
+func (mgr *Manager) check(req *peerpb.ChangeRequest) error {
 	switch kind := req.GetKind(); {
 	case req.Join != nil, kind == peerpb.ChangeKind_CHANGE_MEMBERS, kind == peerpb.ChangeKind_CHANGE_TRANSFER && req.GetId() == "":
 		return nil
 	case kind == peerpb.ChangeKind_CHANGE_UPGRADE:
 		return nil
 	case kind == peerpb.ChangeKind_CHANGE_ADD_NONVOTER, kind == peerpb.ChangeKind_CHANGE_ADD_VOTER:
-		if g.cfg.Addr == "" {
+		if mgr.cfg.Addr == "" {
 			return fmt.Errorf("%w: this store has no Addr, so other members could not reach it", kv.ErrInvalidConfig)
 		}
-		if err := g.checkAddrOf(req.GetId(), req.GetAddr()); err != nil {
+		if err := mgr.checkAddrOf(req.GetId(), req.GetAddr()); err != nil {
 			return err
 		}
 	}
@@ -90,13 +90,13 @@ func (g *Group) check(req *peerpb.ChangeRequest) error {
 }
 
 // checkAddrOf is like CheckNewAddr, but accepts the address that the member already has.
-func (g *Group) checkAddrOf(id, addr string) error {
-	for _, m := range g.cfg.Node.Configuration().Servers {
+func (mgr *Manager) checkAddrOf(id, addr string) error {
+	for _, m := range mgr.cfg.Node.Configuration().Servers {
 		if string(m.ID) == id && string(m.Address) == addr {
 			return nil
 		}
 	}
-	if err := peerlist.CheckNewAddr(addr, g.cfg.OwnDial); err != nil {
+	if err := peerlist.CheckNewAddr(addr, mgr.cfg.OwnDial); err != nil {
 		return fmt.Errorf("%w: %w", kv.ErrInvalidArgument, err)
 	}
 	return nil

@@ -28,8 +28,8 @@ type departure struct {
 
 // MustLeaveAgain follows Leave. It reports whether a member has joined since the previous call. If
 // none has and last is set, this member departs, and waits for no further newcomer.
-func (g *Group) MustLeaveAgain(last bool) bool {
-	d := &g.departure
+func (mgr *Manager) MustLeaveAgain(last bool) bool {
+	d := &mgr.departure
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	again := d.pending
@@ -40,22 +40,22 @@ func (g *Group) MustLeaveAgain(last bool) bool {
 
 // newcomer returns the latest member that has joined since Stop, or "". raft's configuration may
 // not have it yet.
-func (g *Group) newcomer() string {
-	d := &g.departure
+func (mgr *Manager) newcomer() string {
+	d := &mgr.departure
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.newcomer
 }
 
-func (g *Group) mindsNewcomers() bool { return g.settings.Restores && g.Stopping() }
+func (mgr *Manager) mindsNewcomers() bool { return mgr.settings.Restores && mgr.Stopping() }
 
 // welcome must succeed before this member stores the entry that adds a newcomer.
-func (g *Group) welcome(id string) error {
-	if !g.mindsNewcomers() {
+func (mgr *Manager) welcome(id string) error {
+	if !mgr.mindsNewcomers() {
 		return nil
 	}
-	others := g.anyStays() // the newcomer can rely on those, and this member must keep following them
-	d := &g.departure
+	others := mgr.anyStays() // the newcomer can rely on those, and this member must keep following them
+	d := &mgr.departure
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.departed && !others {
@@ -67,11 +67,11 @@ func (g *Group) welcome(id string) error {
 }
 
 // WelcomeAll calls welcome for each member that the leader's entries add.
-func (g *Group) WelcomeAll(entries []*raft.Log) error {
-	if !g.mindsNewcomers() {
+func (mgr *Manager) WelcomeAll(entries []*raft.Log) error {
+	if !mgr.mindsNewcomers() {
 		return nil
 	}
-	known := kv.Membership{Members: g.Members()}
+	known := kv.Membership{Members: mgr.Members()}
 	for _, entry := range entries {
 		if entry.Type != raft.LogConfiguration {
 			continue
@@ -85,7 +85,7 @@ func (g *Group) WelcomeAll(entries []*raft.Log) error {
 			if _, listed := known.Find(m.ID); listed {
 				continue
 			}
-			if err := g.welcome(m.ID); err != nil {
+			if err := mgr.welcome(m.ID); err != nil {
 				return err
 			}
 		}

@@ -13,7 +13,7 @@ import (
 
 // discovery takes the steps that place.Next chooses. questions.go has those that only ask.
 type discovery struct {
-	g     *Group
+	mgr   *Manager
 	notes place.Notes
 
 	// These belong to one round.
@@ -26,13 +26,13 @@ type discovery struct {
 }
 
 func (s *discovery) run() {
-	tick := time.NewTicker(s.g.takes(timeouts.Round))
+	tick := time.NewTicker(s.mgr.takes(timeouts.Round))
 	defer tick.Stop()
 	defer s.endRestore()
 	for {
 		s.round()
 		select {
-		case <-s.g.cfg.Ctx.Done():
+		case <-s.mgr.cfg.Ctx.Done():
 			return
 		case <-tick.C:
 		}
@@ -42,14 +42,14 @@ func (s *discovery) run() {
 // round asks what place.Next needs to know, and takes one step.
 func (s *discovery) round() {
 	s.answers, s.identities = place.Answers{Silent: map[string]string{}}, map[string]transport.Identity{}
-	for s.g.cfg.Ctx.Err() == nil { // answers that the end of the member has cut short prove nothing
-		step, notes := place.Next(s.g.self(), s.notes, &s.answers)
+	for s.mgr.cfg.Ctx.Err() == nil { // answers that the end of the member has cut short prove nothing
+		step, notes := place.Next(s.mgr.self(), s.notes, &s.answers)
 		if step.Action.Asks() {
 			s.ask(step)
 			continue
 		}
 		if notes.Sees != s.notes.Sees || s.answers.Inquiry != nil {
-			s.g.standing.change(func(st *place.Standing) {
+			s.mgr.standing.change(func(st *place.Standing) {
 				st.Sees = notes.Sees
 				if s.answers.Inquiry != nil {
 					st.Suspected = notes.Suspected
@@ -57,7 +57,7 @@ func (s *discovery) round() {
 			})
 		}
 		if notes.Rivalry != s.notes.Rivalry {
-			s.g.noteRivalry(notes.Rivalry)
+			s.mgr.noteRivalry(notes.Rivalry)
 		}
 		s.notes = notes
 		s.take(step)
@@ -66,14 +66,14 @@ func (s *discovery) round() {
 }
 
 func (s *discovery) take(step place.Step) {
-	g := s.g
+	mgr := s.mgr
 	var err error
 	switch step.Action {
 	case place.Wait:
-		g.waitFor(step.Why)
+		mgr.waitFor(step.Why)
 	case place.Promise:
-		if err = g.cfg.Dir.Identity.SetLineage(step.Lineage); err == nil {
-			g.introduce()
+		if err = mgr.cfg.Dir.Identity.SetLineage(step.Lineage); err == nil {
+			mgr.introduce()
 		}
 	case place.Found:
 		err = s.found(step.Voters)
@@ -87,66 +87,68 @@ func (s *discovery) take(step place.Step) {
 	case place.Rejoin:
 		s.rejoin(step.Peers)
 	case place.Confirm:
-		if id := g.cfg.Dir.Identity; !id.Settled() {
+		if id := mgr.cfg.Dir.Identity; !id.Settled() {
 			if err = id.Settle(); err == nil {
 				s.confirm()
 			}
 		}
 	case place.Introduce:
 		for _, p := range step.Peers {
-			g.ask(p.ID, p.At)
+			mgr.ask(p.ID, p.At)
 		}
 	case place.Trust, place.Abstain:
-		g.standing.change(func(st *place.Standing) { st.Doubt = step.Why })
+		mgr.standing.change(func(st *place.Standing) { st.Doubt = step.Why })
 	case place.Leave:
-		g.expel(s.asked, step.Why)
+		mgr.expel(s.asked, step.Why)
 	case place.Retire:
-		g.refuse(step.Why)
+		mgr.refuse(step.Why)
 	case place.Stop:
 		err = step.Why
 	case place.Abandon:
 		err = step.Why
-		if failed := g.cfg.Dir.Abandon(); failed != nil {
+		if failed := mgr.cfg.Dir.Abandon(); failed != nil {
 			err = fmt.Errorf("%w: %w", err, failed)
 		}
 	case place.CheckGate:
-		g.gate.check(g.cfg.Ctx)
+		mgr.gate.check(mgr.cfg.Ctx)
 	case place.ReportOthers:
-		g.standing.change(func(st *place.Standing) { st.Foreign = step.Why })
-		g.cfg.Failing.Report("replicas belong to different histories", step.Why)
+		mgr.standing.change(func(st *place.Standing) { st.Foreign = step.Why })
+		mgr.cfg.Failing.Report("replicas belong to different histories", step.Why)
 	}
-	if err != nil && g.cfg.Ctx.Err() == nil {
-		g.cfg.Fatal(err)
+	if err != nil && mgr.cfg.Ctx.Err() == nil {
+		mgr.cfg.Fatal(err)
 	}
 }
 
-func (s *discovery) confirm() { s.g.standing.change(func(st *place.Standing) { st.Unconfirmed = "" }) }
+func (s *discovery) confirm() {
+	s.mgr.standing.change(func(st *place.Standing) { st.Unconfirmed = "" })
+}
 
 // found makes this member a founder. One from a name may vote at once; see datadir.Dir.FoundPromised.
 func (s *discovery) found(voters []kv.Member) (err error) {
-	g := s.g
-	if g.settings.Search == place.ByList {
-		err = g.cfg.Dir.Found(g.cfg.Node.Bootstrap)
-	} else if err = g.cfg.Dir.FoundPromised(voters, g.cfg.Node.Bootstrap); err == nil {
+	mgr := s.mgr
+	if mgr.settings.Search == place.ByList {
+		err = mgr.cfg.Dir.Found(mgr.cfg.Node.Bootstrap)
+	} else if err = mgr.cfg.Dir.FoundPromised(voters, mgr.cfg.Node.Bootstrap); err == nil {
 		s.confirm()
 	}
 	if err != nil {
 		return fmt.Errorf("found the cluster: %w", err)
 	}
 	s.founded()
-	g.cfg.Logger.Info("founded a new cluster, because all listed members are empty", "members", peerlist.Format(voters...))
+	mgr.cfg.Logger.Info("founded a new cluster, because all listed members are empty", "members", peerlist.Format(voters...))
 	return nil
 }
 
 // founded ends what has been failing while this member had no cluster.
 func (s *discovery) founded() {
-	s.g.introduce()
-	s.g.waitFor(nil)
-	s.g.cfg.Failing.Report(notJoined, nil)
+	s.mgr.introduce()
+	s.mgr.waitFor(nil)
+	s.mgr.cfg.Failing.Report(notJoined, nil)
 }
 
 // waitFor records why this member belongs to no cluster yet, or nil once it does.
-func (g *Group) waitFor(why error) {
-	g.standing.change(func(s *place.Standing) { s.Waits = why })
-	g.cfg.Failing.ReportWait("this member belongs to no cluster yet", why)
+func (mgr *Manager) waitFor(why error) {
+	mgr.standing.change(func(s *place.Standing) { s.Waits = why })
+	mgr.cfg.Failing.ReportWait("this member belongs to no cluster yet", why)
 }

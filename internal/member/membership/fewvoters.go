@@ -42,69 +42,69 @@ type proof struct {
 	until time.Time // when the result is outdated
 }
 
-func (g *Group) loadFewVoters() {
-	table, _ := g.Table()                // Status reports an error
-	last, _ := g.cfg.Dir.Log.LastIndex() // the log may have promotions from before the mark
-	g.fewVoters = fewVoters{changing: wait.NewLock(), voters: table.Voters(), markedAt: last}
-	g.markLocked(g.cfg.Dir.Marked(datadir.FewVoters))
+func (mgr *Manager) loadFewVoters() {
+	table, _ := mgr.Table()                // Status reports an error
+	last, _ := mgr.cfg.Dir.Log.LastIndex() // the log may have promotions from before the mark
+	mgr.fewVoters = fewVoters{changing: wait.NewLock(), voters: table.Voters(), markedAt: last}
+	mgr.markLocked(mgr.cfg.Dir.Marked(datadir.FewVoters))
 }
 
 // noteYield sets the mark for the configuration at index.
-func (g *Group) noteYield(index uint64) {
-	f := &g.fewVoters
+func (mgr *Manager) noteYield(index uint64) {
+	f := &mgr.fewVoters
 	f.changing.Lock()
 	defer f.changing.Unlock()
 	f.markedAt = index
-	g.markLocked(g.settings.Restores)
+	mgr.markLocked(mgr.settings.Restores)
 }
 
 // countVoters follows a change of the members. A later promotion that makes the voters enough removes the mark.
-func (g *Group) countVoters(table kv.Membership) {
-	f := &g.fewVoters
+func (mgr *Manager) countVoters(table kv.Membership) {
+	f := &mgr.fewVoters
 	f.changing.Lock()
 	defer f.changing.Unlock()
-	ends := table.Index > f.markedAt && table.Voters() > f.voters && table.Voters() >= autopilot.EnoughVoters(g.cfg.Voters)
+	ends := table.Index > f.markedAt && table.Voters() > f.voters && table.Voters() >= autopilot.EnoughVoters(mgr.cfg.Voters)
 	f.voters = table.Voters()
-	g.markLocked(g.cfg.Dir.Marked(datadir.FewVoters) && !ends)
+	mgr.markLocked(mgr.cfg.Dir.Marked(datadir.FewVoters) && !ends)
 }
 
-func (g *Group) markLocked(marked bool) {
-	g.standing.change(func(s *autopilot.Standing) { s.Yielded = marked && g.settings.Restores })
-	if marked == g.cfg.Dir.Marked(datadir.FewVoters) {
+func (mgr *Manager) markLocked(marked bool) {
+	mgr.standing.change(func(s *autopilot.Standing) { s.Yielded = marked && mgr.settings.Restores })
+	if marked == mgr.cfg.Dir.Marked(datadir.FewVoters) {
 		return
 	}
-	if err := g.cfg.Dir.SetMark(datadir.FewVoters, marked); err != nil {
-		g.cfg.Fatal(err)
+	if err := mgr.cfg.Dir.SetMark(datadir.FewVoters, marked); err != nil {
+		mgr.cfg.Fatal(err)
 	}
 }
 
 // tellOfYield gives another member the mark.
-func (g *Group) tellOfYield(ctx context.Context, table kv.Membership, x kv.Member) error {
-	ctx, cancel := context.WithTimeout(ctx, g.patience())
+func (mgr *Manager) tellOfYield(ctx context.Context, table kv.Membership, x kv.Member) error {
+	ctx, cancel := context.WithTimeout(ctx, mgr.timeout())
 	defer cancel()
-	_, err := g.Compare(ctx, x, &peerpb.CompareRequest{YieldedAt: table.Index})
+	_, err := mgr.Compare(ctx, x, &peerpb.CompareRequest{YieldedAt: table.Index})
 	return err
 }
 
 // prepareVoter precedes each promotion.
-func (g *Group) prepareVoter(ctx context.Context, table kv.Membership, x kv.Member) error {
-	if err := g.checkNotReplaced(ctx); err != nil || g.CheckMajority() == nil {
+func (mgr *Manager) prepareVoter(ctx context.Context, table kv.Membership, x kv.Member) error {
+	if err := mgr.checkNotReplaced(ctx); err != nil || mgr.CheckMajority() == nil {
 		return err
 	}
-	return g.tellOfYield(ctx, table, x)
+	return mgr.tellOfYield(ctx, table, x)
 }
 
 // checkNotReplaced returns an error if this member leads too few voters, and must not gain a member
 // or a voter. The caller must hold members.mu.
-func (g *Group) checkNotReplaced(ctx context.Context) error {
-	if g.CheckMajority() == nil {
+func (mgr *Manager) checkNotReplaced(ctx context.Context) error {
+	if mgr.CheckMajority() == nil {
 		return nil
 	}
-	if err := g.cfg.Unproven(); err != nil {
+	if err := mgr.cfg.Unproven(); err != nil {
 		return fmt.Errorf("%w: %v", kv.ErrUnsafeChange, err)
 	}
-	p, err := g.currentProof(), errors.New("it has not answered yet")
-	wait.Pause(ctx, p.done, g.patience())
+	p, err := mgr.currentProof(), errors.New("it has not answered yet")
+	wait.Pause(ctx, p.done, mgr.timeout())
 	if p.ended() && time.Now().Before(p.until) {
 		err = p.err
 	}
@@ -115,16 +115,16 @@ func (g *Group) checkNotReplaced(ctx context.Context) error {
 }
 
 // currentProof begins another proof if the latest one is outdated.
-func (g *Group) currentProof() *proof {
-	if p := g.fewVoters.proof; p != nil && (!p.ended() || time.Now().Before(p.until)) {
+func (mgr *Manager) currentProof() *proof {
+	if p := mgr.fewVoters.proof; p != nil && (!p.ended() || time.Now().Before(p.until)) {
 		return p
 	}
 	p := &proof{done: make(chan struct{})}
-	g.fewVoters.proof = p
-	g.cfg.Go(func() {
+	mgr.fewVoters.proof = p
+	mgr.cfg.Go(func() {
 		defer close(p.done)
-		if p.until, p.err = g.cfg.Revival.CheckNotReplaced(g.cfg.Ctx); p.err != nil {
-			p.until = time.Now().Add(g.takes(timeouts.JoinAgain))
+		if p.until, p.err = mgr.cfg.AutoRestore.CheckNotReplaced(mgr.cfg.Ctx); p.err != nil {
+			p.until = time.Now().Add(mgr.takes(timeouts.JoinAgain))
 		}
 	})
 	return p
@@ -141,47 +141,49 @@ func (p *proof) ended() bool {
 
 // HasFewVoters reports whether the cluster is in this state. raft counts by the newest configuration
 // in its log, which may be neither applied nor committed.
-func (g *Group) HasFewVoters() bool {
-	if !g.standing.get().Yielded {
+func (mgr *Manager) HasFewVoters() bool {
+	if !mgr.standing.get().Yielded {
 		return false
 	}
-	applied, _ := g.Table()
-	return g.cfg.Node.Raft() == nil || min(applied.Voters(), len(g.cfg.Node.Voters())) < autopilot.EnoughVoters(g.cfg.Voters)
+	applied, _ := mgr.Table()
+	return mgr.cfg.Node.Raft() == nil || min(applied.Voters(), len(mgr.cfg.Node.Voters())) < autopilot.EnoughVoters(mgr.cfg.Voters)
 }
 
 // MayBeReplaced reports whether a restored cluster may have taken the place of this one, because it
 // has few voters, or because of Config.Unproven.
-func (g *Group) MayBeReplaced() bool { return g.cfg.Unproven() != nil || g.HasFewVoters() }
+func (mgr *Manager) MayBeReplaced() bool { return mgr.cfg.Unproven() != nil || mgr.HasFewVoters() }
 
 // CheckMajority returns a kv.ErrNoLeader if this member must serve no calls because of
 // MayBeReplaced. A follower leaves that decision to its leader, whose Config.Voters may be lower. It may
 // lead a moment later, so a call must check again when it is served.
-func (g *Group) CheckMajority() error {
-	if !g.MayBeReplaced() {
+func (mgr *Manager) CheckMajority() error {
+	if !mgr.MayBeReplaced() {
 		return nil
 	}
-	if leader, _, self := g.cfg.Node.Leader(); leader != "" && !self {
+	if leader, _, self := mgr.cfg.Node.Leader(); leader != "" && !self {
 		return nil
 	}
-	if err := g.cfg.Unproven(); err != nil {
+	if err := mgr.cfg.Unproven(); err != nil {
 		return fmt.Errorf("%w: %v", kv.ErrNoLeader, err)
 	}
-	return fmt.Errorf("%w: voters have stopped without successors, so calls wait until %d members vote", kv.ErrNoLeader, autopilot.EnoughVoters(g.cfg.Voters))
+	return fmt.Errorf("%w: voters have stopped without successors, so calls wait until %d members vote", kv.ErrNoLeader, autopilot.EnoughVoters(mgr.cfg.Voters))
 }
 
 // MayHaveVanished reports whether another member would have said so if it had stopped in order, and
 // has not. Only members with Config.Voters say that.
-func (g *Group) MayHaveVanished(id string) bool { return g.cfg.Voters > 0 && !g.peers.Get(id).Stopping }
+func (mgr *Manager) MayHaveVanished(id string) bool {
+	return mgr.cfg.Voters > 0 && !mgr.peers.Get(id).Stopping
+}
 
 // AwaitMajority waits while CheckMajority fails, until ctx or limit is done.
-func (g *Group) AwaitMajority(ctx, limit context.Context) error {
+func (mgr *Manager) AwaitMajority(ctx, limit context.Context) error {
 	for {
-		err := g.CheckMajority()
+		err := mgr.CheckMajority()
 		if err == nil {
 			return nil
 		}
-		if wait.Pause(ctx, limit.Done(), g.takes(timeouts.PollWaiting)) != nil || limit.Err() != nil {
-			return fmt.Errorf("%w (%w)", err, g.cfg.Node.Ended(ctx, limit))
+		if wait.Pause(ctx, limit.Done(), mgr.takes(timeouts.PollWaiting)) != nil || limit.Err() != nil {
+			return fmt.Errorf("%w (%w)", err, mgr.cfg.Node.Ended(ctx, limit))
 		}
 	}
 }

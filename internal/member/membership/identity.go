@@ -35,50 +35,50 @@ func processOf(incarnation [16]byte, starts []transport.Start) string {
 
 // CheckPeer refuses a peer if, according to this member's applied state, the peer's ID belongs to
 // another directory, or the peer does not know the cluster's format.
-func (g *Group) CheckPeer(id transport.Identity) error {
-	if id.From == g.cfg.ID {
+func (mgr *Manager) CheckPeer(id transport.Identity) error {
+	if id.From == mgr.cfg.ID {
 		return fmt.Errorf("%w: two processes are using the ID %s", kv.ErrStaleIdentity, id.From)
 	}
 	recorded := store.Claim{Incarnation: id.Incarnation, Since: id.Since, Starts: make([]command.Start, len(id.Starts))}
 	for i, s := range id.Starts {
 		recorded.Starts[i] = command.Start(s)
 	}
-	if err := g.cfg.Dir.State.Judge(id.From, recorded); err != nil {
+	if err := mgr.cfg.Dir.State.Judge(id.From, recorded); err != nil {
 		return err
 	}
-	if how, isNew := g.arrival(id.From, recorded); isNew {
-		if err := g.environment.checkMove(id, how); err != nil {
+	if how, isNew := mgr.arrival(id.From, recorded); isNew {
+		if err := mgr.environment.checkMove(id, how); err != nil {
 			return err
 		}
 	}
-	if err := g.checkTwin(id); err != nil {
+	if err := mgr.checkTwin(id); err != nil {
 		return err
 	}
-	g.peers.Runs(id.From, id.Release)
-	if err := g.checkRelease(id.From, id.Release); err != nil {
+	mgr.peers.Runs(id.From, id.Release)
+	if err := mgr.checkRelease(id.From, id.Release); err != nil {
 		return err
 	}
-	if id.Addr != "" && g.peers.FoundAt(id.From, id.Addr) {
-		g.cfg.Logger.Debug("found a member", "id", id.From, "addr", id.Addr)
+	if id.Addr != "" && mgr.peers.FoundAt(id.From, id.Addr) {
+		mgr.cfg.Logger.Debug("found a member", "id", id.From, "addr", id.Addr)
 	}
 	return nil
 }
 
 // arrival reports whether the state lacks a peer's present start.
-func (g *Group) arrival(id string, c store.Claim) (_ autopilot.ArrivalKind, isNew bool) {
-	if len(c.Starts) == 0 || g.cfg.Node.Raft() == nil {
+func (mgr *Manager) arrival(id string, c store.Claim) (_ autopilot.ArrivalKind, isNew bool) {
+	if len(c.Starts) == 0 || mgr.cfg.Node.Raft() == nil {
 		return 0, false
 	}
-	if g.awaitsData() {
+	if mgr.awaitsData() {
 		// An unknown ID gets the benefit of the doubt, which would let in a leader that a copy of the
 		// cluster has added. A founder may have to vote for such a peer, but a newcomer need not.
-		isNewcomer := g.Joined() && !g.isMember(g.cfg.ID)
-		if _, known := g.Resolve(id); known || (isNewcomer && len(g.peers.Addrs()) > 0) {
+		isNewcomer := mgr.Joined() && !mgr.isMember(mgr.cfg.ID)
+		if _, known := mgr.Resolve(id); known || (isNewcomer && len(mgr.peers.Addrs()) > 0) {
 			return autopilot.HasMoved, true
 		}
-		return autopilot.AddedByLeader, g.Joined()
+		return autopilot.AddedByLeader, mgr.Joined()
 	}
-	row, known := g.cfg.Dir.State.Member(id)
+	row, known := mgr.cfg.Dir.State.Member(id)
 	if !known || row.Incarnation != c.Incarnation {
 		return autopilot.AddedByLeader, true
 	}
@@ -86,30 +86,30 @@ func (g *Group) arrival(id string, c store.Claim) (_ autopilot.ArrivalKind, isNe
 }
 
 // awaitsData reports whether the state lacks even the list of members.
-func (g *Group) awaitsData() bool { return g.cfg.Dir.State.State().ConfigIndex == 0 }
+func (mgr *Manager) awaitsData() bool { return mgr.cfg.Dir.State.State().ConfigIndex == 0 }
 
 // related reports whether a peer belongs to this member's cluster, and not to another lineage.
-func (g *Group) related(id transport.Identity) bool {
-	return autopilot.SameHistory(g.Cluster(), g.Lineage(), id.Cluster, id.Lineage)
+func (mgr *Manager) related(id transport.Identity) bool {
+	return autopilot.SameHistory(mgr.Cluster(), mgr.Lineage(), id.Cluster, id.Lineage)
 }
 
 // note records the outcome of a request, unless this member's own closing has ended it.
-func (g *Group) note(id string, err error) {
+func (mgr *Manager) note(id string, err error) {
 	if !errors.Is(err, raft.ErrTransportShutdown) {
-		g.peers.Note(id, err)
+		mgr.peers.Note(id, err)
 	}
 }
 
 // Reached records the outcome of a request to a member.
-func (g *Group) Reached(id string, err error) {
+func (mgr *Manager) Reached(id string, err error) {
 	why := transport.RefusedAs(err)
 	if wire.Answered(err) && why == nil && !errors.Is(err, kv.ErrClosed) {
-		g.peers.Note(id, nil)
+		mgr.peers.Note(id, nil)
 	} else {
-		g.note(id, err)
+		mgr.note(id, err)
 	}
 	if refusesDirectory(why) {
-		g.standing.change(func(s *autopilot.Standing) { s.Suspected = true })
+		mgr.standing.change(func(s *autopilot.Standing) { s.Suspected = true })
 	}
 }
 
@@ -118,11 +118,11 @@ func refusesDirectory(err error) bool {
 }
 
 // ask sends a member a request. It returns that member's reason if it refuses this one's directory.
-func (g *Group) ask(id, addr string) (refusal error) {
-	ctx, cancel := context.WithTimeout(g.cfg.Ctx, g.patience())
+func (mgr *Manager) ask(id, addr string) (refusal error) {
+	ctx, cancel := context.WithTimeout(mgr.cfg.Ctx, mgr.timeout())
 	defer cancel()
-	_, _, err := g.cfg.Peers.Confirm(ctx, id, addr, g.cfg.Node.Raft().CurrentTerm())
-	g.Reached(id, err)
+	_, _, err := mgr.cfg.Peers.Confirm(ctx, id, addr, mgr.cfg.Node.Raft().CurrentTerm())
+	mgr.Reached(id, err)
 	if refusesDirectory(transport.RefusedAs(err)) {
 		return transport.RefusedAs(err)
 	}
@@ -130,36 +130,36 @@ func (g *Group) ask(id, addr string) (refusal error) {
 }
 
 // works reports whether a leader that has a majority accepts this member.
-func (g *Group) works() bool {
-	if id, _, _ := g.cfg.Node.Leader(); id == "" {
+func (mgr *Manager) works() bool {
+	if id, _, _ := mgr.cfg.Node.Leader(); id == "" {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(g.cfg.Ctx, g.patience())
+	ctx, cancel := context.WithTimeout(mgr.cfg.Ctx, mgr.timeout())
 	defer cancel()
-	return g.cfg.Node.Barrier(ctx, g.cfg.Ctx) == nil
+	return mgr.cfg.Node.Barrier(ctx, mgr.cfg.Ctx) == nil
 }
 
 // expel is called once the cluster has refused an incarnation of this directory. With
 // Config.Voters, the member asks to join again. Otherwise it stops.
-func (g *Group) expel(incarnation [16]byte, why error) {
-	switch id := g.cfg.Dir.Identity; {
-	case incarnation != id.Recorded().Incarnation || g.standing.get().Out != nil: // old news
-	case g.cfg.Voters == 0 || (g.Lineage() == [16]byte{} && !g.blank()):
-		g.refuse(why)
+func (mgr *Manager) expel(incarnation [16]byte, why error) {
+	switch id := mgr.cfg.Dir.Identity; {
+	case incarnation != id.Recorded().Incarnation || mgr.standing.get().Out != nil: // old news
+	case mgr.cfg.Voters == 0 || (mgr.Lineage() == [16]byte{} && !mgr.blank()):
+		mgr.refuse(why)
 	default:
-		g.setOut(withoutOutcome(why))
+		mgr.setOut(withoutOutcome(why))
 		if err := id.Lose(); err != nil {
-			g.cfg.Fatal(err)
+			mgr.cfg.Fatal(err)
 		}
-		g.cfg.Logger.Warn("the cluster does not accept this directory; asking to join again")
+		mgr.cfg.Logger.Warn("the cluster does not accept this directory; asking to join again")
 	}
 }
 
 // refuse stops this member for good. err must satisfy refusesDirectory. Only refuse adds the
 // advice to empty the directory, because a member that keeps running may join again with its data.
-func (g *Group) refuse(err error) {
+func (mgr *Manager) refuse(err error) {
 	why := datadir.Stale
-	advice := "if the original directory is lost, remove " + g.cfg.ID + " from the cluster, empty this directory, and let the member join again"
+	advice := "if the original directory is lost, remove " + mgr.cfg.ID + " from the cluster, empty this directory, and let the member join again"
 	if errors.Is(err, kv.ErrRemoved) {
 		why = datadir.Removed
 		advice = "to add it again, start it with an empty directory and let it join"
@@ -168,11 +168,11 @@ func (g *Group) refuse(err error) {
 	if !strings.Contains(err.Error(), " empty ") { // the peer may have given the advice
 		err = fmt.Errorf("%w; %s", err, advice)
 	}
-	first, saveErr := g.cfg.Dir.Identity.Refuse(why)
+	first, saveErr := mgr.cfg.Dir.Identity.Refuse(why)
 	if saveErr != nil {
-		g.cfg.Logger.Error("could not record that the cluster has refused this directory", "error", saveErr)
+		mgr.cfg.Logger.Error("could not record that the cluster has refused this directory", "error", saveErr)
 	}
 	if first {
-		g.cfg.Fatal(err)
+		mgr.cfg.Fatal(err)
 	}
 }

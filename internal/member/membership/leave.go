@@ -29,24 +29,24 @@ const keepQuorumFor = 25 * time.Second
 
 // Stop makes this member say that it is stopping. It tells all members, because any of them may
 // lead next, and would otherwise report a crash.
-func (g *Group) Stop() {
-	voters := slices.DeleteFunc(g.Members(), func(m kv.Member) bool { return m.Nonvoter })
-	g.standing.change(func(s *autopilot.Standing) {
+func (mgr *Manager) Stop() {
+	voters := slices.DeleteFunc(mgr.Members(), func(m kv.Member) bool { return m.Nonvoter })
+	mgr.standing.change(func(s *autopilot.Standing) {
 		if !s.Stopping {
 			s.Stopping = true
 			s.StopBegan = time.Now()
 			s.LastVoters = voters
 		}
 	})
-	if !g.hasLineage() {
+	if !mgr.hasLineage() {
 		return
 	}
-	for _, m := range g.Members() {
-		if m.ID != g.cfg.ID {
-			g.goodbyes.Add(1)
-			g.cfg.Go(func() {
-				defer g.goodbyes.Add(-1)
-				g.conditionOf(g.cfg.Ctx, m) // the request carries the goodbye
+	for _, m := range mgr.Members() {
+		if m.ID != mgr.cfg.ID {
+			mgr.goodbyes.Add(1)
+			mgr.cfg.Go(func() {
+				defer mgr.goodbyes.Add(-1)
+				mgr.conditionOf(mgr.cfg.Ctx, m) // the request carries the goodbye
 			})
 		}
 	}
@@ -54,21 +54,21 @@ func (g *Group) Stop() {
 
 // AwaitGoodbyes gives the requests of Stop a moment to arrive before the member closes its
 // connections. A member that misses one takes the stop for a crash.
-func (g *Group) AwaitGoodbyes(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, g.takes(timeouts.PollPeer))
+func (mgr *Manager) AwaitGoodbyes(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, mgr.takes(timeouts.PollPeer))
 	defer cancel()
-	for g.goodbyes.Load() > 0 && g.cfg.Ctx.Err() == nil && wait.Pause(ctx, nil, time.Millisecond) == nil {
+	for mgr.goodbyes.Load() > 0 && mgr.cfg.Ctx.Err() == nil && wait.Pause(ctx, nil, time.Millisecond) == nil {
 	}
 }
 
 // Stopping reports whether Stop has been called.
-func (g *Group) Stopping() bool { return g.standing.get().Stopping }
+func (mgr *Manager) Stopping() bool { return mgr.standing.get().Stopping }
 
 // leave records on the leader that a member is stopping. It returns notYet while that member should
 // keep running.
 func (m *members) leave(table kv.Membership, req *peerpb.ChangeRequest) error {
-	m.g.peers.Stops(req.GetId())
-	if duty := autopilot.ShutdownDelayOf(m.g.rows(table), m.g.Wanted(), req.GetId(), req.GetKeepsQuorum()); duty != autopilot.NoDelay {
+	m.mgr.peers.Stops(req.GetId())
+	if duty := autopilot.ShutdownDelayOf(m.mgr.rows(table), m.mgr.Wanted(), req.GetId(), req.GetKeepsQuorum()); duty != autopilot.NoDelay {
 		return notYet{fmt.Sprintf("%s must keep running, because %v", req.GetId(), duty)}
 	}
 	return nil
@@ -78,31 +78,31 @@ func (m *members) leave(table kv.Membership, req *peerpb.ChangeRequest) error {
 // there is no leader for a while, and early enough before the end of ctx for a transfer of
 // leadership. It returns ErrNoSuccessor if the vote should have moved and has not. If all voters
 // without disks are stopping, it then yields its vote. MustLeaveAgain must follow a result of nil.
-func (g *Group) Leave(ctx context.Context) error {
-	if !g.manages() || g.standing.get().Out != nil {
+func (mgr *Manager) Leave(ctx context.Context) error {
+	if !mgr.manages() || mgr.standing.get().Out != nil {
 		return nil
 	}
-	table, _ := g.Table()
-	leader, _, _ := g.cfg.Node.Leader()
-	noSpare := table.Voters() == len(table.Members) && len(table.Members) <= g.cfg.Voters && g.newcomer() == ""
-	if leader == "" && noSpare && (!g.settings.Restores || g.shutdownDelay(g.lastLook(ctx, false), false) != autopilot.KeepQuorum) {
+	table, _ := mgr.Table()
+	leader, _, _ := mgr.cfg.Node.Leader()
+	noSpare := table.Voters() == len(table.Members) && len(table.Members) <= mgr.cfg.Voters && mgr.newcomer() == ""
+	if leader == "" && noSpare && (!mgr.settings.Restores || mgr.shutdownDelay(mgr.lastLook(ctx, false), false) != autopilot.KeepQuorum) {
 		return nil
 	}
-	held, released := g.awaitRelease(ctx)
-	if released || g.cfg.Ctx.Err() != nil {
+	held, released := mgr.awaitRelease(ctx)
+	if released || mgr.cfg.Ctx.Err() != nil {
 		return nil
 	}
 	// The leader's last word may be out of date, for example if the spare has begun to stop since.
-	rows := g.lastLook(ctx, held)
-	duty := g.shutdownDelay(rows, held)
-	if duty != autopilot.NoDelay && g.settings.Restores && g.mayElect() && rows.AllStop(g.standing.get().LastVoters) {
-		g.yield(ctx)
+	rows := mgr.lastLook(ctx, held)
+	duty := mgr.shutdownDelay(rows, held)
+	if duty != autopilot.NoDelay && mgr.settings.Restores && mgr.mayElect() && rows.AllStop(mgr.standing.get().LastVoters) {
+		mgr.yield(ctx)
 	}
 	if duty != autopilot.AwaitSpare && duty != autopilot.KeepQuorum {
 		return nil
 	}
 	advice := "keep the other members running, and start all stopped voters again with their directories"
-	if g.settings.Restores {
+	if mgr.settings.Restores {
 		// After a restore, the old voters would form a second cluster.
 		advice += ", unless new members have restored the archive by then"
 	}
@@ -111,73 +111,73 @@ func (g *Group) Leave(ctx context.Context) error {
 
 // shutdownDelay decides from the result of lastLook. A quorum that is lost already is no reason to
 // keep running, unless this member was told to wait in order to keep it.
-func (g *Group) shutdownDelay(rows autopilot.Table, held bool) autopilot.ShutdownDelay {
-	return autopilot.ShutdownDelayOf(rows, g.cfg.Voters, g.cfg.ID, g.settings.Restores && (held || rows.HasQuorum()))
+func (mgr *Manager) shutdownDelay(rows autopilot.Table, held bool) autopilot.ShutdownDelay {
+	return autopilot.ShutdownDelayOf(rows, mgr.cfg.Voters, mgr.cfg.ID, mgr.settings.Restores && (held || rows.HasQuorum()))
 }
 
 // lastLook asks all members instead of the leader.
-func (g *Group) lastLook(ctx context.Context, held bool) autopilot.Table {
-	look, cancel := context.WithTimeout(ctx, g.allows(timeouts.LastLook))
+func (mgr *Manager) lastLook(ctx context.Context, held bool) autopilot.Table {
+	look, cancel := context.WithTimeout(ctx, mgr.allows(timeouts.LastLook))
 	defer cancel()
-	rows, answers := g.askRows(look, slices.DeleteFunc(g.Members(), func(m kv.Member) bool { return m.ID == g.cfg.ID }))
+	rows, answers := mgr.askRows(look, slices.DeleteFunc(mgr.Members(), func(m kv.Member) bool { return m.ID == mgr.cfg.ID }))
 	// The others may be busy although this process is not, so a silent one may need this vote, and
 	// cannot replace it.
-	hurried := ctx.Err() != nil && g.cfg.Busy.Allowance() > 0
+	hurried := ctx.Err() != nil && mgr.cfg.Busy.Allowance() > 0
 	late := hurried || look.Err() != nil
 	for i := range rows { // only the leader knows who refuses entries, so its objection stands while that is possible
 		rows[i].DiskFull = held && condition.Decode(answers[i]).Grade.NeedsRepair()
-		rows[i].Expected = g.expects(rows[i])
-		if rows[i].Gone && late && g.peers.Get(rows[i].ID).Err == nil { // it had no time to answer
+		rows[i].Expected = mgr.expects(rows[i])
+		if rows[i].Gone && late && mgr.peers.Get(rows[i].ID).Err == nil { // it had no time to answer
 			rows[i].Gone = false
 			rows[i].DiskFull = true
-			rows[i].Stopping = g.peers.Get(rows[i].ID).Stopping
+			rows[i].Stopping = mgr.peers.Get(rows[i].ID).Stopping
 			rows[i].Healthy = rows[i].Healthy && (held || hurried) // silence alone makes no spare a successor
 		}
 	}
-	return append(rows, autopilot.Row{ID: g.cfg.ID, Voter: g.cfg.Node.IsVoter(g.cfg.ID), Stopping: true})
+	return append(rows, autopilot.Row{ID: mgr.cfg.ID, Voter: mgr.cfg.Node.IsVoter(mgr.cfg.ID), Stopping: true})
 }
 
 // awaitRelease asks the leader until that lets this member go. held is true if a leader has told it
 // to wait.
-func (g *Group) awaitRelease(ctx context.Context) (held, released bool) {
+func (mgr *Manager) awaitRelease(ctx context.Context) (held, released bool) {
 	end, limited := ctx.Deadline()
 	if limited {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, end.Add(-min(g.allows(timeouts.Resign), time.Until(end)/2)))
+		ctx, cancel = context.WithDeadline(ctx, end.Add(-min(mgr.allows(timeouts.Resign), time.Until(end)/2)))
 		defer cancel()
 	}
 	ctx, alone := context.WithCancel(ctx)
 	defer alone()
-	g.cfg.Go(func() { // the leader may stop without an answer
-		for wait.Pause(ctx, nil, g.takes(timeouts.PollWaiting)) == nil {
-			if !g.anyStays() {
+	mgr.cfg.Go(func() { // the leader may stop without an answer
+		for wait.Pause(ctx, nil, mgr.takes(timeouts.PollWaiting)) == nil {
+			if !mgr.anyStays() {
 				alone()
-			} else if g.cfg.Node.Sealed() && !g.LeadsLast() { // it would refuse the writes of a newcomer
-				_ = g.Resign(ctx) // it fails only if ctx is done
+			} else if mgr.cfg.Node.Sealed() && !mgr.LeadsLast() { // it would refuse the writes of a newcomer
+				_ = mgr.Resign(ctx) // it fails only if ctx is done
 			}
 		}
 	})
-	req := &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_LEAVE, Id: g.cfg.ID}
-	var farewell autopilot.LeaveAttempts
-	for began := g.leavingSince(); ; wait.Pause(ctx, nil, g.takes(timeouts.PollMemory)) {
-		patience := g.allows(timeouts.Gone)
+	req := &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_LEAVE, Id: mgr.cfg.ID}
+	var attempts autopilot.LeaveAttempts
+	for began := mgr.leavingSince(); ; wait.Pause(ctx, nil, mgr.takes(timeouts.PollMemory)) {
+		timeout := mgr.allows(timeouts.Gone)
 		left := keepQuorumFor - time.Since(began)
-		if req.KeepsQuorum = g.settings.Restores && (limited || left > 0); req.KeepsQuorum && !limited {
-			patience = min(patience, left+g.takes(timeouts.AnswerEarly))
+		if req.KeepsQuorum = mgr.settings.Restores && (limited || left > 0); req.KeepsQuorum && !limited {
+			timeout = min(timeout, left+mgr.takes(timeouts.AnswerEarly))
 		}
-		attempt, cancel := context.WithTimeout(ctx, patience)
-		_, err := g.Ask(attempt, req)
+		attempt, cancel := context.WithTimeout(ctx, timeout)
+		_, err := mgr.Ask(attempt, req)
 		cancel()
 		if err == nil {
-			return farewell.ToldToWait, req.KeepsQuorum == g.settings.Restores
+			return attempts.ToldToWait, req.KeepsQuorum == mgr.settings.Restores
 		}
 		told := errors.Is(err, kv.ErrUnsafeChange)
-		again := farewell.ShouldRetry(told, !told && ctx.Err() == nil && g.works(), g.mayElect())
-		if !again || ctx.Err() != nil || g.cfg.Ctx.Err() != nil {
-			if g.anyStays() {
-				g.cfg.Logger.Warn("stopping without a successor", "error", dial.Plain(err))
+		again := attempts.ShouldRetry(told, !told && ctx.Err() == nil && mgr.works(), mgr.mayElect())
+		if !again || ctx.Err() != nil || mgr.cfg.Ctx.Err() != nil {
+			if mgr.anyStays() {
+				mgr.cfg.Logger.Warn("stopping without a successor", "error", dial.Plain(err))
 			}
-			return farewell.ToldToWait, false
+			return attempts.ToldToWait, false
 		}
 	}
 }
@@ -186,21 +186,21 @@ func (g *Group) awaitRelease(ctx context.Context) (held, released bool) {
 // answered since then without saying goodbye. If it has crashed, it comes back with data that keeps
 // the next replicas from restoring. The same holds for an older voter, and for a member that was
 // down before Stop. But those may be dead for good, and the wait takes time from the last upload.
-func (g *Group) expects(r autopilot.Row) bool {
-	s, p := g.standing.get(), g.peers.Get(r.ID)
+func (mgr *Manager) expects(r autopilot.Row) bool {
+	s, p := mgr.standing.get(), mgr.peers.Get(r.ID)
 	_, voted := kv.Membership{Members: s.LastVoters}.Find(r.ID)
 	return s.Stopping && !voted && (r.Spare || r.Voter) && !p.Contact.Before(s.StopBegan) && !p.Stopping
 }
 
 // anyStays reports whether another member has not said goodbye.
-func (g *Group) anyStays() bool {
-	stays := func(id string) bool { return id != "" && id != g.cfg.ID && !g.peers.Get(id).Stopping }
-	return stays(g.newcomer()) || slices.ContainsFunc(g.Members(), func(m kv.Member) bool { return stays(m.ID) })
+func (mgr *Manager) anyStays() bool {
+	stays := func(id string) bool { return id != "" && id != mgr.cfg.ID && !mgr.peers.Get(id).Stopping }
+	return stays(mgr.newcomer()) || slices.ContainsFunc(mgr.Members(), func(m kv.Member) bool { return stays(m.ID) })
 }
 
 // mayElect reports whether a majority of the voters may be running.
-func (g *Group) mayElect() bool {
-	voters := g.cfg.Node.Voters()
-	up := slices.DeleteFunc(slices.Clone(voters), func(v raft.Server) bool { return g.peers.Get(string(v.ID)).Err != nil })
+func (mgr *Manager) mayElect() bool {
+	voters := mgr.cfg.Node.Voters()
+	up := slices.DeleteFunc(slices.Clone(voters), func(v raft.Server) bool { return mgr.peers.Get(string(v.ID)).Err != nil })
 	return len(up) > len(voters)/2
 }

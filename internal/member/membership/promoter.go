@@ -21,7 +21,7 @@ import (
 // promoter runs on the leader. It updates the configuration when members have new addresses, and makes the
 // changes that place.NextChange chooses.
 type promoter struct {
-	g      *Group
+	mgr    *Manager
 	failed map[string]error // in the current round, by the kind of work
 	passed time.Time        // when this member last passed on a leadership that it avoids
 }
@@ -35,41 +35,41 @@ const (
 )
 
 func (s *promoter) run() {
-	tick := time.NewTicker(s.g.takes(timeouts.Round))
+	tick := time.NewTicker(s.mgr.takes(timeouts.Round))
 	defer tick.Stop()
 	for {
 		select {
-		case <-s.g.cfg.Ctx.Done():
+		case <-s.mgr.cfg.Ctx.Done():
 			return
 		case <-tick.C:
-		case <-s.g.stir:
+		case <-s.mgr.stir:
 		}
 		clear(s.failed)
 		s.round()
-		if s.g.cfg.Ctx.Err() != nil {
+		if s.mgr.cfg.Ctx.Err() != nil {
 			return
 		}
 		for _, what := range []string{notPromoted, notMoved, notReplaced, notKept} {
-			s.g.cfg.Failing.Report(what, s.failed[what])
+			s.mgr.cfg.Failing.Report(what, s.failed[what])
 		}
 	}
 }
 
 // round makes at most one change.
 func (s *promoter) round() {
-	if !s.g.cfg.Node.Leading() {
+	if !s.mgr.cfg.Node.Leading() {
 		return
 	}
-	table, err := s.g.Table()
+	table, err := s.mgr.Table()
 	if err != nil {
 		return
 	}
 	if slices.ContainsFunc(table.Members, func(m kv.Member) bool { return s.move(table, m) }) {
 		return
 	}
-	rows := s.g.rows(table)
+	rows := s.mgr.rows(table)
 	s.markUnlisted(table, rows)
-	if c := place.NextChange(rows, s.g.Wanted()); c != (place.Change{}) {
+	if c := place.NextChange(rows, s.mgr.Wanted()); c != (place.Change{}) {
 		s.make(table, c)
 	} else {
 		s.avoidLeading(table)
@@ -79,20 +79,20 @@ func (s *promoter) round() {
 // markUnlisted looks the name up, if a voter is gone whose vote a spare could take. An answer counts only if it has the
 // leader's own address.
 func (s *promoter) markUnlisted(table kv.Membership, rows place.Table) {
-	g := s.g
-	if !g.environment.named() || !slices.ContainsFunc(rows, func(r place.Row) bool { return r.Voter && r.Gone && !r.Silent }) ||
+	mgr := s.mgr
+	if !mgr.environment.named() || !slices.ContainsFunc(rows, func(r place.Row) bool { return r.Voter && r.Gone && !r.Silent }) ||
 		!slices.ContainsFunc(rows, func(r place.Row) bool { return r.Spare && r.Unready == "" }) {
 		return
 	}
-	if addrs, err := g.environment.lookUp(g.cfg.Ctx); err == nil && slices.Contains(addrs, g.Addr()) {
+	if addrs, err := mgr.environment.lookUp(mgr.cfg.Ctx); err == nil && slices.Contains(addrs, mgr.Addr()) {
 		for i, m := range table.Members {
-			rows[i].Unlisted = !slices.Contains(addrs, g.addrOf(m))
+			rows[i].Unlisted = !slices.Contains(addrs, mgr.addrOf(m))
 		}
 	}
 }
 
 func (s *promoter) make(table kv.Membership, c place.Change) {
-	m, what, level, done, peer := s.g.members, notKept, slog.LevelInfo, "", c.ID
+	m, what, level, done, peer := s.mgr.members, notKept, slog.LevelInfo, "", c.ID
 	if c.Replaces != "" {
 		what, level = notReplaced, slog.LevelWarn
 	} else if c.Kind == place.PromoteJoiner {
@@ -105,7 +105,7 @@ func (s *promoter) make(table kv.Membership, c place.Change) {
 			after, err = m.promote(ctx, table, c.ID)
 		case place.Demote:
 			done = "made a voter a spare"
-			if c.ID == s.g.cfg.ID {
+			if c.ID == s.mgr.cfg.ID {
 				done, err = "handed over the leadership, to become a spare", m.transfer(ctx, table, "")
 			} else {
 				after, err = m.demote(ctx, table, c.ID)
@@ -122,7 +122,7 @@ func (s *promoter) make(table kv.Membership, c place.Change) {
 			after, err = m.remove(ctx, table, c.Replaces, true)
 		}
 		if err == nil && done != "" {
-			s.g.cfg.Logger.Log(ctx, level, done, "peer", peer)
+			s.mgr.cfg.Logger.Log(ctx, level, done, "peer", peer)
 		}
 		return after, err
 	})
@@ -130,9 +130,9 @@ func (s *promoter) make(table kv.Membership, c place.Change) {
 
 // carryOut makes a change if the members are still those in table. With Config.Voters, the next round then begins at once.
 func (s *promoter) carryOut(table kv.Membership, what, id string, change func(context.Context) (kv.Membership, error)) bool {
-	ctx, cancel := context.WithTimeout(s.g.cfg.Ctx, s.g.cfg.RequestTimeout)
+	ctx, cancel := context.WithTimeout(s.mgr.cfg.Ctx, s.mgr.cfg.RequestTimeout)
 	defer cancel()
-	err := s.g.members.exclusively(ctx, func(committed kv.Membership) (err error) {
+	err := s.mgr.members.exclusively(ctx, func(committed kv.Membership) (err error) {
 		if committed.Index == table.Index {
 			_, err = change(ctx)
 		}
@@ -140,8 +140,8 @@ func (s *promoter) carryOut(table kv.Membership, what, id string, change func(co
 	})
 	if err != nil {
 		s.fail(what, id, err)
-	} else if s.g.manages() {
-		wait.Wake(s.g.stir)
+	} else if s.mgr.manages() {
+		wait.Wake(s.mgr.stir)
 	}
 	return err == nil
 }
@@ -150,19 +150,19 @@ func (s *promoter) carryOut(table kv.Membership, what, id string, change func(co
 //
 // The member leads only until another voter is up to date. If it is soon elected again, it waits for timeouts.PassOnBack.
 func (s *promoter) avoidLeading(table kv.Membership) {
-	g := s.g
-	if !g.cfg.AvoidLeading || (!g.cfg.Node.LastElection().Planned && time.Since(s.passed) < g.takes(timeouts.PassOnBack)) ||
-		time.Since(s.passed) < g.takes(timeouts.PassOn) {
+	mgr := s.mgr
+	if !mgr.cfg.AvoidLeading || (!mgr.cfg.Node.LastElection().Planned && time.Since(s.passed) < mgr.takes(timeouts.PassOnBack)) ||
+		time.Since(s.passed) < mgr.takes(timeouts.PassOn) {
 		return
 	}
 	for _, m := range table.Members {
-		if m.Nonvoter || m.ID == g.cfg.ID || g.members.lacks(m.ID) != "" || g.peers.Get(m.ID).Condition.AvoidsLeading {
+		if m.Nonvoter || m.ID == mgr.cfg.ID || mgr.members.lacks(m.ID) != "" || mgr.peers.Get(m.ID).Condition.AvoidsLeading {
 			continue
 		}
-		if p := g.conditionOf(g.cfg.Ctx, m); p.Err == nil && p.Willing() {
+		if p := mgr.conditionOf(mgr.cfg.Ctx, m); p.Err == nil && p.Willing() {
 			s.passed = time.Now()
 			s.carryOut(table, notKept, m.ID, func(ctx context.Context) (kv.Membership, error) {
-				if err := g.members.transfer(ctx, table, m.ID); err != nil {
+				if err := mgr.members.transfer(ctx, table, m.ID); err != nil {
 					return table, fmt.Errorf("pass on the leadership: %w", err)
 				}
 				return table, nil
@@ -174,7 +174,7 @@ func (s *promoter) avoidLeading(table kv.Membership) {
 
 // fail records why some work for a member has failed, unless the next leader will do it.
 func (s *promoter) fail(what, id string, err error) {
-	if !errors.Is(err, kv.ErrNoLeader) && s.g.cfg.Node.Leading() {
+	if !errors.Is(err, kv.ErrNoLeader) && s.mgr.cfg.Node.Leading() {
 		s.failed[what] = fmt.Errorf("member %s: %w", id, err)
 	}
 }
@@ -182,20 +182,20 @@ func (s *promoter) fail(what, id string, err error) {
 // move updates a member's address in the configuration. Until that is done, the other members use
 // the address that the member has reported to them.
 func (s *promoter) move(table kv.Membership, m kv.Member) bool {
-	addr, known := s.g.reportedAddr(m.ID)
+	addr, known := s.mgr.reportedAddr(m.ID)
 	if !known || addr == m.Addr {
 		return false
 	}
-	if err := peerlist.CheckNewAddr(addr, s.g.cfg.OwnDial); err != nil {
+	if err := peerlist.CheckNewAddr(addr, s.mgr.cfg.OwnDial); err != nil {
 		s.fail(notMoved, m.ID, err)
 		return false
 	}
-	if i := slices.IndexFunc(table.Members, func(x kv.Member) bool { return x.Addr == addr }); i >= 0 && s.g.manages() && s.g.isGone(table.Members[i].ID) {
+	if i := slices.IndexFunc(table.Members, func(x kv.Member) bool { return x.Addr == addr }); i >= 0 && s.mgr.manages() && s.mgr.isGone(table.Members[i].ID) {
 		return s.carryOut(table, notMoved, m.ID, func(ctx context.Context) (kv.Membership, error) {
-			return s.g.members.vacate(ctx, table, table.Members[i])
+			return s.mgr.members.vacate(ctx, table, table.Members[i])
 		})
 	}
-	next, err := nextMove(table, m, s.g.reportedAddr)
+	next, err := nextMove(table, m, s.mgr.reportedAddr)
 	if err != nil {
 		s.fail(notMoved, m.ID, err)
 		return false
@@ -204,20 +204,20 @@ func (s *promoter) move(table kv.Membership, m kv.Member) bool {
 }
 
 // reportedAddr returns the address that a member, which may be this one, has reported for itself.
-func (g *Group) reportedAddr(id string) (addr string, known bool) {
-	if id == g.cfg.ID {
-		return g.Addr(), g.Addr() != ""
+func (mgr *Manager) reportedAddr(id string) (addr string, known bool) {
+	if id == mgr.cfg.ID {
+		return mgr.Addr(), mgr.Addr() != ""
 	}
-	return g.peers.Resolve(id)
+	return mgr.peers.Resolve(id)
 }
 
 // store lists a member under addr, and reports whether that has succeeded.
 func (s *promoter) store(table kv.Membership, m kv.Member, addr string) bool {
-	ctx, cancel := context.WithTimeout(s.g.cfg.Ctx, s.g.cfg.RequestTimeout)
+	ctx, cancel := context.WithTimeout(s.mgr.cfg.Ctx, s.mgr.cfg.RequestTimeout)
 	defer cancel()
-	err := s.g.members.moved(ctx, table, m, addr)
+	err := s.mgr.members.moved(ctx, table, m, addr)
 	if err == nil {
-		s.g.cfg.Logger.Info("member has a new address", "peer", m.ID, "from", m.Addr, "to", addr)
+		s.mgr.cfg.Logger.Info("member has a new address", "peer", m.ID, "from", m.Addr, "to", addr)
 	} else {
 		s.fail(notMoved, m.ID, fmt.Errorf("%s: %w", addr, err))
 	}
@@ -231,9 +231,9 @@ func (m *members) moved(ctx context.Context, table kv.Membership, x kv.Member, a
 		return err
 	}
 	defer m.unlock()
-	if x.ID != m.g.cfg.ID {
-		cctx, cancel := context.WithTimeout(ctx, m.g.patience())
-		_, _, err := m.g.cfg.Peers.Confirm(cctx, x.ID, addr, m.g.cfg.Node.Raft().CurrentTerm())
+	if x.ID != m.mgr.cfg.ID {
+		cctx, cancel := context.WithTimeout(ctx, m.mgr.timeout())
+		_, _, err := m.mgr.cfg.Peers.Confirm(cctx, x.ID, addr, m.mgr.cfg.Node.Raft().CurrentTerm())
 		cancel()
 		if err != nil {
 			return err

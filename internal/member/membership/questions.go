@@ -40,15 +40,15 @@ const notLocated = "this member does not know its own address yet"
 // lookUp also looks for this member's address, if it has none. While the name server fails, the
 // address in the table will do, if the machine still has it.
 func (s *discovery) lookUp() {
-	g, name := s.g, new(autopilot.ResolvedJoin)
+	mgr, name := s.mgr, new(autopilot.ResolvedJoin)
 	s.answers.Resolved = name
-	name.Addrs, name.Err = g.environment.lookUp(g.cfg.Ctx)
-	if g.Addr() != "" {
+	name.Addrs, name.Err = mgr.environment.lookUp(mgr.cfg.Ctx)
+	if mgr.Addr() != "" {
 		return
 	}
-	own, ok := g.cfg.Names.Own(name.Addrs)
-	if listed, in := (kv.Membership{Members: g.Members()}).Find(g.cfg.ID); !ok && in {
-		own, ok = g.cfg.Names.Own([]string{listed.Addr})
+	own, ok := mgr.cfg.Names.Own(name.Addrs)
+	if listed, in := (kv.Membership{Members: mgr.Members()}).Find(mgr.cfg.ID); !ok && in {
+		own, ok = mgr.cfg.Names.Own([]string{listed.Addr})
 	}
 	if ok {
 		name.OwnAddr = own
@@ -56,18 +56,18 @@ func (s *discovery) lookUp() {
 	}
 	err := name.Err
 	if err == nil {
-		err = fmt.Errorf("%s stands for %v, and this machine has none of these addresses", strings.Join(g.cfg.Join, ", "), name.Addrs)
+		err = fmt.Errorf("%s stands for %v, and this machine has none of these addresses", strings.Join(mgr.cfg.Join, ", "), name.Addrs)
 	}
-	g.standing.change(func(st *autopilot.Standing) { st.AddrErr = err })
-	g.cfg.Failing.Report(notLocated, err)
+	mgr.standing.change(func(st *autopilot.Standing) { st.AddrErr = err })
+	mgr.cfg.Failing.Report(notLocated, err)
 }
 
 func (s *discovery) useAddr(addr string) {
-	g := s.g
-	g.standing.change(func(st *autopilot.Standing) { st.Addr, st.AddrErr = addr, nil })
-	g.introduce()
-	g.cfg.Failing.Report(notLocated, nil)
-	g.cfg.Logger.Info("found this member's address", "addr", addr)
+	mgr := s.mgr
+	mgr.standing.change(func(st *autopilot.Standing) { st.Addr, st.AddrErr = addr, nil })
+	mgr.introduce()
+	mgr.cfg.Failing.Report(notLocated, nil)
+	mgr.cfg.Logger.Info("found this member's address", "addr", addr)
 }
 
 // greeting is the response to a Hello.
@@ -79,22 +79,22 @@ type greeting struct {
 
 // hello greets all addresses at once. That also makes a leader that could not reach this member
 // retry immediately.
-func (g *Group) hello(ctx context.Context, addrs []string) []greeting {
-	ctx, cancel := context.WithTimeout(ctx, g.patience())
+func (mgr *Manager) hello(ctx context.Context, addrs []string) []greeting {
+	ctx, cancel := context.WithTimeout(ctx, mgr.timeout())
 	defer cancel()
 	return wait.All(addrs, func(addr string) (x greeting) {
-		x.id, x.resp, x.err = g.cfg.Peers.Hello(ctx, addr)
+		x.id, x.resp, x.err = mgr.cfg.Peers.Hello(ctx, addr)
 		return x
 	})
 }
 
 // askForMembers returns the lists of members that this cluster's replicas report. It asks at addrs,
 // and at the addresses that this member has accepted.
-func (g *Group) askForMembers(ctx context.Context, addrs []string) (lists [][]kv.Member) {
-	addrs = slices.Concat(addrs, g.peers.Addrs())
+func (mgr *Manager) askForMembers(ctx context.Context, addrs []string) (lists [][]kv.Member) {
+	addrs = slices.Concat(addrs, mgr.peers.Addrs())
 	slices.Sort(addrs)
-	for _, x := range g.hello(ctx, slices.Compact(addrs)) {
-		if x.err == nil && g.related(x.id) && len(x.resp.GetMembers()) > 0 {
+	for _, x := range mgr.hello(ctx, slices.Compact(addrs)) {
+		if x.err == nil && mgr.related(x.id) && len(x.resp.GetMembers()) > 0 {
 			lists = append(lists, membersOf(x.resp.GetMembers()))
 		}
 	}
@@ -102,17 +102,17 @@ func (g *Group) askForMembers(ctx context.Context, addrs []string) (lists [][]kv
 }
 
 func (s *discovery) greet(addrs []string) {
-	g, began := s.g, time.Now()
-	for i, x := range g.hello(g.cfg.Ctx, addrs) {
+	mgr, began := s.mgr, time.Now()
+	for i, x := range mgr.hello(mgr.cfg.Ctx, addrs) {
 		addr := addrs[i]
 		if x.err != nil {
 			s.answers.Silent[addr] = dial.ReasonOf(x.err).Text
 			s.unanswered(addr, began, x.err)
 			continue
 		}
-		g.peers.Forget(addr)
+		mgr.peers.Forget(addr)
 		s.answers.Peers, s.identities[addr] = append(s.answers.Peers, x.peer(addr)), x.id
-		if g.Joined() && x.id.From != g.cfg.ID {
+		if mgr.Joined() && x.id.From != mgr.cfg.ID {
 			s.met(addr, x)
 		}
 		s.displaced(addr, x.id.From)
@@ -122,10 +122,10 @@ func (s *discovery) greet(addrs []string) {
 // displaced lets a non-voter notice that another replica answers at a member's address. A voter's
 // own requests show that.
 func (s *discovery) displaced(addr, by string) {
-	g := s.g
-	for _, m := range g.Members() {
-		if m.ID != by && m.ID != g.cfg.ID && g.addrOf(m) == addr && g.peers.Get(m.ID).Err == nil && !g.cfg.Node.IsVoter(g.cfg.ID) {
-			g.ask(m.ID, addr)
+	mgr := s.mgr
+	for _, m := range mgr.Members() {
+		if m.ID != by && m.ID != mgr.cfg.ID && mgr.addrOf(m) == addr && mgr.peers.Get(m.ID).Err == nil && !mgr.cfg.Node.IsVoter(mgr.cfg.ID) {
+			mgr.ask(m.ID, addr)
 		}
 	}
 }
@@ -143,84 +143,84 @@ func (x *greeting) peer(at string) autopilot.PeerInfo {
 // unanswered records why an address did not respond to a greeting that began at the given time. The
 // error is attributed to the member that should be there.
 func (s *discovery) unanswered(addr string, began time.Time, err error) {
-	g, name := s.g, addr
-	for _, m := range g.Members() {
-		if g.addrOf(m) == addr {
+	mgr, name := s.mgr, addr
+	for _, m := range mgr.Members() {
+		if mgr.addrOf(m) == addr {
 			name = m.ID
 		}
 	}
-	if (name == addr && g.cfg.Names != nil) || g.cfg.Ctx.Err() != nil {
+	if (name == addr && mgr.cfg.Names != nil) || mgr.cfg.Ctx.Err() != nil {
 		return // replicas come and go
 	}
 	// raft's own requests tell more, but a non-voter makes none.
-	if p := g.peers.Get(name); p.Contact.IsZero() || (p.Err == nil && p.Contact.Before(began)) {
-		g.note(name, err)
+	if p := mgr.peers.Get(name); p.Contact.IsZero() || (p.Err == nil && p.Contact.Before(began)) {
+		mgr.note(name, err)
 	}
 }
 
 // met records the addresses found in a greeting.
 func (s *discovery) met(addr string, x greeting) {
-	g, id := s.g, x.id.From
+	mgr, id := s.mgr, x.id.From
 	switch {
-	case x.id.Cluster != g.Cluster():
-		if x.id.Cluster != [16]byte{} && (g.cfg.Names == nil || g.isMember(id)) {
-			g.peers.Note(id, fmt.Errorf("%w: %s at %s belongs to another cluster", kv.ErrWrongCluster, id, addr))
+	case x.id.Cluster != mgr.Cluster():
+		if x.id.Cluster != [16]byte{} && (mgr.cfg.Names == nil || mgr.isMember(id)) {
+			mgr.peers.Note(id, fmt.Errorf("%w: %s at %s belongs to another cluster", kv.ErrWrongCluster, id, addr))
 		}
 		return
-	case !g.related(x.id):
-		if g.isMember(id) {
-			g.ask(id, addr) // its refusal explains this
+	case !mgr.related(x.id):
+		if mgr.isMember(id) {
+			mgr.ask(id, addr) // its refusal explains this
 		}
 		return
 	}
-	if err := g.CheckPeer(x.id); err != nil {
-		g.note(id, err)
+	if err := mgr.CheckPeer(x.id); err != nil {
+		mgr.note(id, err)
 		return
 	}
-	if g.peers.Get(id).Err != nil && g.isMember(id) && !g.cfg.Node.IsVoter(g.cfg.ID) {
-		g.ask(id, addr) // no other request would show that it is back
+	if mgr.peers.Get(id).Err != nil && mgr.isMember(id) && !mgr.cfg.Node.IsVoter(mgr.cfg.ID) {
+		mgr.ask(id, addr) // no other request would show that it is back
 	}
-	members := kv.Membership{Members: g.Members()}
+	members := kv.Membership{Members: mgr.Members()}
 	for _, m := range membersOf(x.resp.GetMembers()) {
 		// This address was reported by another member, so only use it if nothing better is known.
 		listed, _ := members.Find(m.ID)
-		if _, known := g.peers.Resolve(m.ID); !known && m.ID != g.cfg.ID && listed.Addr != m.Addr && m.Addr != datadir.LocalAddr {
-			g.peers.FoundAt(m.ID, m.Addr)
+		if _, known := mgr.peers.Resolve(m.ID); !known && m.ID != mgr.cfg.ID && listed.Addr != m.Addr && m.Addr != datadir.LocalAddr {
+			mgr.peers.FoundAt(m.ID, m.Addr)
 		}
 	}
 }
 
 // inquire asks members whether this one still belongs to the cluster.
 func (s *discovery) inquire(peers []autopilot.PeerInfo) {
-	g, q := s.g, new(autopilot.RejectionPoll)
-	recorded := g.cfg.Dir.Identity.Recorded()
+	mgr, q := s.mgr, new(autopilot.RejectionPoll)
+	recorded := mgr.cfg.Dir.Identity.Recorded()
 	s.answers.Inquiry, s.asked = q, recorded.Incarnation
 	for _, x := range wait.All(peers, func(p autopilot.PeerInfo) autopilot.PeerRejection { return s.refusalOf(&p, recorded.Since) }) {
 		if x.Err != nil && !slices.ContainsFunc(q.Rejections, func(y autopilot.PeerRejection) bool { return y.By == x.By }) {
 			q.Rejections = append(q.Rejections, x)
 		}
 	}
-	leader, _, _ := g.cfg.Node.Leader()
+	leader, _, _ := mgr.cfg.Node.Leader()
 	byLeader := slices.ContainsFunc(q.Rejections, func(x autopilot.PeerRejection) bool { return x.By == leader })
-	q.AcceptedByLeader = !byLeader && (len(q.Rejections) > 0 || g.standing.get().Doubt != nil) && g.works()
+	q.AcceptedByLeader = !byLeader && (len(q.Rejections) > 0 || mgr.standing.get().Doubt != nil) && mgr.works()
 }
 
 // refusalOf returns what a member says about this one, whose directory has been a member since the
 // given index. Its Err is nil if the member accepts it.
 func (s *discovery) refusalOf(p *autopilot.PeerInfo, since uint64) autopilot.PeerRejection {
-	g := s.g
-	row, _ := g.cfg.Dir.State.Member(p.ID)
-	x := autopilot.PeerRejection{By: p.ID, Voter: g.cfg.Node.IsVoter(p.ID), Leads: p.Leader.ID == p.ID,
-		Trusted:           p.Lineage == g.Lineage() && g.CheckPeer(s.identities[p.At]) == nil,
+	mgr := s.mgr
+	row, _ := mgr.cfg.Dir.State.Member(p.ID)
+	x := autopilot.PeerRejection{By: p.ID, Voter: mgr.cfg.Node.IsVoter(p.ID), Leads: p.Leader.ID == p.ID,
+		Trusted:           p.Lineage == mgr.Lineage() && mgr.CheckPeer(s.identities[p.At]) == nil,
 		NeverParticipated: row.Added == since && row.Incarnation == [16]byte{}}
-	if x.Err = withoutOutcome(g.ask(p.ID, p.At)); x.Err != nil || !x.Leads {
+	if x.Err = withoutOutcome(mgr.ask(p.ID, p.At)); x.Err != nil || !x.Leads {
 		return x
 	}
-	ctx, cancel := context.WithTimeout(g.cfg.Ctx, g.patience())
+	ctx, cancel := context.WithTimeout(mgr.cfg.Ctx, mgr.timeout())
 	defer cancel()
-	table, err := g.cfg.Peers.Change(ctx, p.ID, p.At, &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_MEMBERS})
-	if _, in := TableOf(table).Find(g.cfg.ID); err == nil && !in {
-		x.Err = fmt.Errorf("%w: %s is not a member of the cluster", kv.ErrRemoved, g.cfg.ID)
+	table, err := mgr.cfg.Peers.Change(ctx, p.ID, p.At, &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_MEMBERS})
+	if _, in := TableOf(table).Find(mgr.cfg.ID); err == nil && !in {
+		x.Err = fmt.Errorf("%w: %s is not a member of the cluster", kv.ErrRemoved, mgr.cfg.ID)
 	}
 	return x
 }

@@ -19,8 +19,8 @@ import (
 // Until that is durable, its identity says that the directory is abandoned, so the restore begins
 // again after a crash.
 
-// Revival is how an initial member restores automatically from an archive.
-type Revival struct {
+// AutoRestore is how an initial member restores automatically from an archive.
+type AutoRestore struct {
 	// Used reports whether the archive has data. It fails if a cluster has begun to write there,
 	// and has left none.
 	Used func(context.Context) (bool, error)
@@ -43,27 +43,27 @@ type restore struct {
 	ended  chan struct{}
 }
 
-// listPatience is how long a listing may hold up discovery.
-const listPatience = 10 * time.Second
+// listTimeout is how long a listing may hold up discovery.
+const listTimeout = 10 * time.Second
 
 func (s *discovery) listArchive() {
-	ctx, cancel := context.WithTimeout(s.g.cfg.Ctx, listPatience)
+	ctx, cancel := context.WithTimeout(s.mgr.cfg.Ctx, listTimeout)
 	defer cancel()
-	status, err := s.g.archiveStatus(ctx)
+	status, err := s.mgr.archiveStatus(ctx)
 	if err != nil {
 		status = autopilot.UnlistedArchive
 	}
 	s.answers.Archive = &autopilot.ArchiveListing{Err: err}
-	s.g.standing.change(func(st *autopilot.Standing) { st.Archive = status })
+	s.mgr.standing.change(func(st *autopilot.Standing) { st.Archive = status })
 }
 
 // archiveStatus returns what this empty member tells the others about its archive, or why it may not
 // take part in a bootstrap.
-func (g *Group) archiveStatus(ctx context.Context) (autopilot.ArchiveStatus, error) {
-	if g.cfg.Revival == nil {
-		return autopilot.NoArchive, g.cfg.MayFound(ctx)
+func (mgr *Manager) archiveStatus(ctx context.Context) (autopilot.ArchiveStatus, error) {
+	if mgr.cfg.AutoRestore == nil {
+		return autopilot.NoArchive, mgr.cfg.MayFound(ctx)
 	}
-	used, err := g.cfg.Revival.Used(ctx)
+	used, err := mgr.cfg.AutoRestore.Used(ctx)
 	if used {
 		return autopilot.UsedArchive, err
 	}
@@ -71,17 +71,17 @@ func (g *Group) archiveStatus(ctx context.Context) (autopilot.ArchiveStatus, err
 }
 
 func (s *discovery) startRestore() {
-	g := s.g
-	ctx, cancel := context.WithCancel(g.cfg.Ctx)
+	mgr := s.mgr
+	ctx, cancel := context.WithCancel(mgr.cfg.Ctx)
 	r := &restore{result: make(chan *store.Store), cancel: cancel, ended: make(chan struct{})}
 	s.restore = r
-	g.standing.change(func(st *autopilot.Standing) { st.Restoring = true })
-	g.cfg.Go(func() {
+	mgr.standing.change(func(st *autopilot.Standing) { st.Restoring = true })
+	mgr.cfg.Go(func() {
 		defer close(r.ended)
-		state, err := g.cfg.Revival.Restore(ctx, g.waitFor)
+		state, err := mgr.cfg.AutoRestore.Restore(ctx, mgr.waitFor)
 		if err != nil {
 			if ctx.Err() == nil {
-				g.cfg.Fatal(err)
+				mgr.cfg.Fatal(err)
 			}
 			return
 		}
@@ -89,7 +89,7 @@ func (s *discovery) startRestore() {
 		case r.result <- state:
 		case <-ctx.Done():
 			if state != nil {
-				g.cfg.Dir.Discard(state) // the next Open deletes what is left
+				mgr.cfg.Dir.Discard(state) // the next Open deletes what is left
 			}
 		}
 	})
@@ -109,19 +109,19 @@ func (s *discovery) checkRestore() {
 }
 
 func (s *discovery) foundRestored() error {
-	g, state := s.g, s.restore.state
+	mgr, state := s.mgr, s.restore.state
 	s.restore.state = nil
 	defer s.endRestore()
-	err := g.awaitAllVoters()
+	err := mgr.awaitAllVoters()
 	if err == nil {
-		err = g.cfg.Dir.FoundRestored(kv.Member{ID: g.cfg.ID, Addr: g.Addr()}, state, g.cfg.Revival.Install)
+		err = mgr.cfg.Dir.FoundRestored(kv.Member{ID: mgr.cfg.ID, Addr: mgr.Addr()}, state, mgr.cfg.AutoRestore.Install)
 	}
-	if err = errors.Join(err, g.cfg.Dir.Discard(state)); err != nil {
+	if err = errors.Join(err, mgr.cfg.Dir.Discard(state)); err != nil {
 		return fmt.Errorf("found the cluster with the data in the archive: %w", err)
 	}
 	s.confirm()
 	s.founded()
-	g.cfg.Logger.Info("founded a new cluster with the data in the archive; the others join it")
+	mgr.cfg.Logger.Info("founded a new cluster with the data in the archive; the others join it")
 	return nil
 }
 
@@ -134,11 +134,11 @@ func (s *discovery) endRestore() {
 	r.cancel()
 	select {
 	case <-r.ended:
-	case <-s.g.cfg.Ctx.Done(): // Config.Go may not have started it
+	case <-s.mgr.cfg.Ctx.Done(): // Config.Go may not have started it
 	}
 	if r.state != nil {
-		s.g.cfg.Dir.Discard(r.state) // the next Open deletes what is left
+		s.mgr.cfg.Dir.Discard(r.state) // the next Open deletes what is left
 	}
 	s.restore = nil
-	s.g.standing.change(func(st *autopilot.Standing) { st.Restoring = false })
+	s.mgr.standing.change(func(st *autopilot.Standing) { st.Restoring = false })
 }

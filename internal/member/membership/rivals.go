@@ -24,15 +24,15 @@ func (e SplitError) Error() string {
 // Is reports whether target is kv.ErrNoLeader.
 func (SplitError) Is(target error) bool { return target == kv.ErrNoLeader }
 
-func (g *Group) noteRivalry(r autopilot.SplitBrainStatus) {
-	g.standing.change(func(s *autopilot.Standing) { s.SplitBrain = r })
-	g.cfg.Failing.Report("this member refuses calls to prevent a split brain", g.split())
+func (mgr *Manager) noteRivalry(r autopilot.SplitBrainStatus) {
+	mgr.standing.change(func(s *autopilot.Standing) { s.SplitBrain = r })
+	mgr.cfg.Failing.Report("this member refuses calls to prevent a split brain", mgr.split())
 }
 
 // split returns a SplitError if the member knows of another cluster under its list, and nil
 // otherwise.
-func (g *Group) split() error {
-	if rivals := g.standing.get().SplitBrain.OtherClusters; rivals != "" {
+func (mgr *Manager) split() error {
+	if rivals := mgr.standing.get().SplitBrain.OtherClusters; rivals != "" {
 		return SplitError{rivals}
 	}
 	return nil
@@ -40,16 +40,16 @@ func (g *Group) split() error {
 
 // CheckRivals returns a SplitError during a split brain. After a start, a member without a majority
 // of its list first waits for the answers of the others, unless ctx ends.
-func (g *Group) CheckRivals(ctx context.Context) error {
+func (mgr *Manager) CheckRivals(ctx context.Context) error {
 	for {
-		switch r := g.standing.get().SplitBrain; {
+		switch r := mgr.standing.get().SplitBrain; {
 		case r.OtherClusters != "":
 			return SplitError{r.OtherClusters}
-		case r.Checked || !g.settings.LacksMajority(datadir.Members(g.cfg.Node.Configuration())):
+		case r.Checked || !mgr.settings.LacksMajority(datadir.Members(mgr.cfg.Node.Configuration())):
 			return nil
 		}
-		if wait.Pause(ctx, g.cfg.Ctx.Done(), g.takes(timeouts.PollMemory)) != nil || g.cfg.Ctx.Err() != nil {
-			return g.cfg.Node.Ended(ctx, g.cfg.Ctx)
+		if wait.Pause(ctx, mgr.cfg.Ctx.Done(), mgr.takes(timeouts.PollMemory)) != nil || mgr.cfg.Ctx.Err() != nil {
+			return mgr.cfg.Node.Ended(ctx, mgr.cfg.Ctx)
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 // transfer makes another voter the leader. The transfer may still happen after an error, because
 // the other member may have received the request to start an election.
 func (m *members) transfer(ctx context.Context, table kv.Membership, to string) error {
-	if to == m.g.cfg.ID {
+	if to == m.mgr.cfg.ID {
 		return nil
 	}
 	x, in := table.Find(to)
@@ -26,8 +26,8 @@ func (m *members) transfer(ctx context.Context, table kv.Membership, to string) 
 	}
 	// Do not transfer leadership to an unreachable member, because a failed transfer may block the
 	// next one in raft.
-	if m.g.peers.Get(to).Err != nil {
-		cctx, cancel := context.WithTimeout(ctx, m.g.patience())
+	if m.mgr.peers.Get(to).Err != nil {
+		cctx, cancel := context.WithTimeout(ctx, m.mgr.timeout())
 		err := m.reach(cctx, x)
 		cancel()
 		if err != nil {
@@ -35,12 +35,12 @@ func (m *members) transfer(ctx context.Context, table kv.Membership, to string) 
 		}
 	}
 	if to == "" {
-		x = m.g.Successor()
-	} else if err := m.g.conditionOf(ctx, x).Denies(condition.Grade.MayLead); err != nil {
+		x = m.mgr.Successor()
+	} else if err := m.mgr.conditionOf(ctx, x).Denies(condition.Grade.MayLead); err != nil {
 		return m.not(fmt.Errorf("%w: %s cannot lead: %v", kv.ErrUnsafeChange, to, err))
 	}
 	select {
-	case err := <-m.g.cfg.Node.HandOver(x.ID, x.Addr):
+	case err := <-m.mgr.cfg.Node.HandOver(x.ID, x.Addr):
 		switch {
 		case errors.Is(err, kv.ErrNoLeader):
 			return m.not(err) // there may soon be a new leader
@@ -49,7 +49,7 @@ func (m *members) transfer(ctx context.Context, table kv.Membership, to string) 
 		}
 	case <-ctx.Done():
 		return WithOutcome(kv.OutcomeUnknown, kv.Ended(ctx))
-	case <-m.g.cfg.Ctx.Done():
+	case <-m.mgr.cfg.Ctx.Done():
 		return WithOutcome(kv.OutcomeUnknown, kv.ErrClosed)
 	}
 	return m.succeeded(ctx)
@@ -58,15 +58,15 @@ func (m *members) transfer(ctx context.Context, table kv.Membership, to string) 
 // succeeded waits until this member knows the new leader.
 func (m *members) succeeded(ctx context.Context) error {
 	for {
-		leadership := m.g.cfg.Node.Leadership()
-		if id, _, self := m.g.cfg.Node.Leader(); id != "" && !self {
+		leadership := m.mgr.cfg.Node.Leadership()
+		if id, _, self := m.mgr.cfg.Node.Leader(); id != "" && !self {
 			return nil
 		}
 		select {
 		case <-leadership.Done():
 		case <-ctx.Done():
 			return WithOutcome(kv.OutcomeUnknown, kv.Ended(ctx))
-		case <-m.g.cfg.Ctx.Done():
+		case <-m.mgr.cfg.Ctx.Done():
 			return WithOutcome(kv.OutcomeUnknown, kv.ErrClosed)
 		}
 	}

@@ -25,33 +25,33 @@ var ErrOnTrial = errors.New("its data has not been compared with that of an inde
 // awaitsFirstCheck reports whether readiness waits for the first consistency check. Once it has
 // stopped waiting, it never does again.
 func (t *gate) awaitsFirstCheck() bool {
-	g, s := t.g, t.g.standing.get()
+	mgr, s := t.mgr, t.mgr.standing.get()
 	switch {
 	case s.Gate == autopilot.GatePassed || s.FirstCheckDone:
 		return false
-	case s.Gate == autopilot.NoGate && (g.cfg.Voters < autopilot.MinBootstrapVoters || time.Since(g.cfg.Dir.Copied()) >= autopilot.FirstCheckTimeout):
+	case s.Gate == autopilot.NoGate && (mgr.cfg.Voters < autopilot.MinBootstrapVoters || time.Since(mgr.cfg.Dir.Copied()) >= autopilot.FirstCheckTimeout):
 		return false
 	case s.Registered.IsZero(): // a snapshot may still replace its state
 		return true
 	case !t.succeeds():
 		return false
-	case g.cfg.Tried():
-	case autopilot.FirstCheckTimedOut(time.Now(), s.Registered, g.cfg.Dir.Copied()):
-		g.cfg.Logger.Warn("this replica stops waiting, although "+ErrOnTrial.Error(), "after", autopilot.FirstCheckTimeout)
+	case mgr.cfg.Tried():
+	case autopilot.FirstCheckTimedOut(time.Now(), s.Registered, mgr.cfg.Dir.Copied()):
+		mgr.cfg.Logger.Warn("this replica stops waiting, although "+ErrOnTrial.Error(), "after", autopilot.FirstCheckTimeout)
 	default:
 		return true
 	}
-	g.standing.change(func(s *autopilot.Standing) { s.FirstCheckDone = true })
+	mgr.standing.change(func(s *autopilot.Standing) { s.FirstCheckDone = true })
 	return false
 }
 
 // OnTrial reports whether this member's readiness waits for its first consistency check.
-func (g *Group) OnTrial() bool { return g.gate.awaitsFirstCheck() }
+func (mgr *Manager) OnTrial() bool { return mgr.gate.awaitsFirstCheck() }
 
 // AwaitTrial waits until OnTrial is false.
-func (g *Group) AwaitTrial(ctx context.Context) error {
-	for g.OnTrial() {
-		if err := cmp.Or(wait.Pause(ctx, g.cfg.Ctx.Done(), g.takes(timeouts.PollWaiting)), context.Cause(g.cfg.Ctx)); err != nil {
+func (mgr *Manager) AwaitTrial(ctx context.Context) error {
+	for mgr.OnTrial() {
+		if err := cmp.Or(wait.Pause(ctx, mgr.cfg.Ctx.Done(), mgr.takes(timeouts.PollWaiting)), context.Cause(mgr.cfg.Ctx)); err != nil {
 			return err
 		}
 	}

@@ -12,17 +12,17 @@ import (
 
 // checkTwin refuses a new start of a member at another address while the start that the cluster
 // knows still answers.
-func (g *Group) checkTwin(id transport.Identity) error {
+func (mgr *Manager) checkTwin(id transport.Identity) error {
 	if len(id.Starts) == 0 {
 		return nil
 	}
 	start := command.Start(id.Starts[len(id.Starts)-1])
-	row, _ := g.cfg.Dir.State.Member(id.From)
+	row, _ := mgr.cfg.Dir.State.Member(id.From)
 	var led time.Time
 	if start != row.Start && row.Incarnation == id.Incarnation {
-		if leader, _, _ := g.cfg.Node.Leader(); leader == id.From {
-			led = g.cfg.Node.Raft().LastContact()
+		if leader, _, _ := mgr.cfg.Node.Leader(); leader == id.From {
+			led = mgr.cfg.Node.Raft().LastContact()
 		}
 	}
-	return g.peers.Arrives(id, start, row.Start, led, g.patience())
+	return mgr.peers.Arrives(id, start, row.Start, led, mgr.timeout())
 }

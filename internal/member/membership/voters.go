@@ -20,14 +20,14 @@ import (
 
 // manages reports whether this member, as the leader, changes the members by itself. Without a
 // lineage it could take an old disk for a member of the present history.
-func (g *Group) manages() bool { return g.cfg.Voters > 0 && g.hasLineage() }
+func (mgr *Manager) manages() bool { return mgr.cfg.Voters > 0 && mgr.hasLineage() }
 
 // Wanted returns how many voters this member keeps as the leader, or 0.
-func (g *Group) Wanted() int {
-	if !g.manages() {
+func (mgr *Manager) Wanted() int {
+	if !mgr.manages() {
 		return 0
 	}
-	return g.cfg.Voters
+	return mgr.cfg.Voters
 }
 
 // defaultReplaceAfter can be short, because a replaced member joins again by itself, and keeps its
@@ -40,54 +40,54 @@ func (c *Config) replaceAfter() time.Duration {
 }
 
 // rows returns what this member, as the leader, knows about the members in table.
-func (g *Group) rows(table kv.Membership) autopilot.Table {
+func (mgr *Manager) rows(table kv.Membership) autopilot.Table {
 	out := make(autopilot.Table, len(table.Members))
 	now := time.Now()
-	manages := g.manages()
+	manages := mgr.manages()
 	for i, m := range table.Members {
-		known, _ := g.cfg.Dir.State.Member(m.ID)
+		known, _ := mgr.cfg.Dir.State.Member(m.ID)
 		r := &out[i]
 		*r = autopilot.Row{ID: m.ID, Voter: !m.Nonvoter, Spare: m.Nonvoter && known.Spare, ToBeVoter: known.Promote, Replaces: known.Replaces}
-		if m.ID == g.cfg.ID {
+		if m.ID == mgr.cfg.ID {
 			r.Self = true
 			r.Healthy = true
-			r.Zone = g.cfg.Zone
-			r.Stopping = g.standing.get().Stopping
+			r.Zone = mgr.cfg.Zone
+			r.Stopping = mgr.standing.get().Stopping
 			continue
 		}
-		p := g.peers.Get(m.ID)
+		p := mgr.peers.Get(m.ID)
 		r.Zone = p.Condition.Zone
 		r.Healthy = p.Condition.Grade.MayBePromoted()
 		r.Stopping = p.Stopping
 		r.Failing = p.Err != nil
 		r.DiskFull = p.Full
-		r.Registered = g.knownStart(m.ID)
+		r.Registered = mgr.knownStart(m.ID)
 		r.Unproven = p.Matched == 0
-		r.Expected = g.expects(*r)
-		r.Unready = g.members.lacks(m.ID)
-		r.Behind = !p.KeepsUp(now, g.patience())
-		r.Gone = p.Silent(now, g.allows(timeouts.Gone))
-		r.Silent = r.Gone && p.Silent(now, g.cfg.ReplaceAfter)
+		r.Expected = mgr.expects(*r)
+		r.Unready = mgr.members.lacks(m.ID)
+		r.Behind = !p.KeepsUp(now, mgr.timeout())
+		r.Gone = p.Silent(now, mgr.allows(timeouts.Gone))
+		r.Silent = r.Gone && p.Silent(now, mgr.cfg.ReplaceAfter)
 		if manages {
-			r.Silent = r.Gone && p.Unreached(now, g.settings.ReplaceAfter)
-			r.Lagging = !r.Gone && p.Lags(now, g.settings.ReplaceAfter+timeouts.Steady.Of(g.cfg.Busy.Allowance()))
+			r.Silent = r.Gone && p.Unreached(now, mgr.settings.ReplaceAfter)
+			r.Lagging = !r.Gone && p.Lags(now, mgr.settings.ReplaceAfter+timeouts.Steady.Of(mgr.cfg.Busy.Allowance()))
 		}
 	}
 	return out
 }
 
 // CrowdedZone returns the result of autopilot.CrowdedZone on a leader that keeps Config.Voters.
-func (g *Group) CrowdedZone() string {
-	table, err := g.Table()
-	if err != nil || !g.manages() {
+func (mgr *Manager) CrowdedZone() string {
+	table, err := mgr.Table()
+	if err != nil || !mgr.manages() {
 		return ""
 	}
-	return autopilot.CrowdedZone(g.rows(table))
+	return autopilot.CrowdedZone(mgr.rows(table))
 }
 
 // markSpare records that a non-voter is a spare, and which voter it is about to replace, if any.
 func (m *members) markSpare(ctx context.Context, id, replaces string) error {
-	a := m.g.cfg.Node.Submit(ctx, command.Alone(&command.Op{Kind: command.Spare, Member: []byte(id), Replaces: []byte(replaces)}))
+	a := m.mgr.cfg.Node.Submit(ctx, command.Alone(&command.Op{Kind: command.Spare, Member: []byte(id), Replaces: []byte(replaces)}))
 	if a.Err == nil && a.Result.Ops[0].Status != command.OK {
 		return m.not(fmt.Errorf("%w: %s cannot be a spare", kv.ErrConflict, id))
 	}

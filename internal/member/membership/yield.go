@@ -18,24 +18,24 @@ import (
 
 // yield asks the leader to demote this member and all other voters that do not stay, if the rest
 // would have no quorum.
-func (g *Group) yield(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, g.allows(timeouts.Resign))
+func (mgr *Manager) yield(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, mgr.allows(timeouts.Resign))
 	defer cancel()
-	if _, err := g.Ask(ctx, &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_YIELD, Id: g.cfg.ID}); err != nil {
-		g.cfg.Logger.Warn("could not leave the votes to the members that remain", "error", dial.Plain(err))
+	if _, err := mgr.Ask(ctx, &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_YIELD, Id: mgr.cfg.ID}); err != nil {
+		mgr.cfg.Logger.Warn("could not leave the votes to the members that remain", "error", dial.Plain(err))
 	}
 }
 
 // yield serves that request on the leader.
 func (m *members) yield(ctx context.Context, table kv.Membership, id string) (_ kv.Membership, err error) {
-	g := m.g
-	g.peers.Stops(id)
-	if !g.manages() || !g.settings.Restores || !g.rows(table).LosesQuorum() {
+	mgr := m.mgr
+	mgr.peers.Stops(id)
+	if !mgr.manages() || !mgr.settings.Restores || !mgr.rows(table).LosesQuorum() {
 		return table, nil
 	}
 	var unmarked []string
 	for announced := false; err == nil; {
-		rows := g.rows(table)
+		rows := mgr.rows(table)
 		for i, r := range rows { // so that they are demoted first
 			rows[i].Gone = r.Gone || slices.Contains(unmarked, r.ID)
 		}
@@ -45,15 +45,15 @@ func (m *members) yield(ctx context.Context, table kv.Membership, id string) (_ 
 			table, err = m.giveVote(ctx, table, spare)
 		case c.Kind != autopilot.Demote:
 			return table, nil
-		case c.ID == g.cfg.ID:
+		case c.ID == mgr.cfg.ID:
 			_ = m.transfer(ctx, table, "") // whichever member leads next gets the request again
 			err = m.not(kv.ErrNoLeader)
 		case !announced:
 			announced = true
-			unmarked, err = g.announceYield(ctx, table)
+			unmarked, err = mgr.announceYield(ctx, table)
 		default:
 			if table, err = m.demote(ctx, table, c.ID); err == nil {
-				g.cfg.Logger.Warn("made a voter a spare without a successor, so that the others keep a quorum", "peer", c.ID)
+				mgr.cfg.Logger.Warn("made a voter a spare without a successor, so that the others keep a quorum", "peer", c.ID)
 			}
 		}
 	}
@@ -63,21 +63,21 @@ func (m *members) yield(ctx context.Context, table kv.Membership, id string) (_ 
 // announceYield marks all voters, and returns those that it cannot reach. The stopping ones need the
 // mark too, because the demotions may be interrupted. It fails unless the unmarked voters can be
 // demoted before the voters are too few.
-func (g *Group) announceYield(ctx context.Context, table kv.Membership) (unmarked []string, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, g.allows(timeouts.LastLook))
+func (mgr *Manager) announceYield(ctx context.Context, table kv.Membership) (unmarked []string, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, mgr.allows(timeouts.LastLook))
 	defer cancel()
-	g.noteYield(table.Index)
-	others := slices.DeleteFunc(g.rows(table), func(r autopilot.Row) bool { return r.Self || !r.Voter })
+	mgr.noteYield(table.Index)
+	others := slices.DeleteFunc(mgr.rows(table), func(r autopilot.Row) bool { return r.Self || !r.Voter })
 	for i, told := range wait.All(others, func(r autopilot.Row) bool {
 		x, _ := table.Find(r.ID)
-		return !r.Gone && !r.Failing && g.tellOfYield(ctx, table, x) == nil
+		return !r.Gone && !r.Failing && mgr.tellOfYield(ctx, table, x) == nil
 	}) {
 		if !told {
 			unmarked = append(unmarked, others[i].ID)
 		}
 	}
-	if len(unmarked) > 1 && table.Voters()-len(unmarked)+1 < autopilot.EnoughVoters(g.cfg.Voters) {
+	if len(unmarked) > 1 && table.Voters()-len(unmarked)+1 < autopilot.EnoughVoters(mgr.cfg.Voters) {
 		return nil, WithOutcome(kv.OutcomeNotDone, fmt.Errorf("%w: the voters %v do not answer", kv.ErrUnsafeChange, unmarked))
 	}
-	return unmarked, context.Cause(g.cfg.Ctx) // the member stops if it cannot write the mark
+	return unmarked, context.Cause(mgr.cfg.Ctx) // the member stops if it cannot write the mark
 }

@@ -24,10 +24,10 @@ import (
 // Handler serves requests from other members. It forwards only Join to the leader: on a
 // follower, all other requests that need the leader return an error.
 type Handler struct {
-	*membership.Group // serves Hello, Join and Change
-	node              *consensus.Node
-	leases            Lessor
-	maxBatchBytes     int
+	*membership.Manager // serves Hello, Join and Change
+	node                *consensus.Node
+	leases              Lessor
+	maxBatchBytes       int
 }
 
 // Lessor serves requests about leases on the leader. *lease.Leases implements it.
@@ -36,8 +36,8 @@ type Lessor interface {
 }
 
 // NewHandler returns a Handler that refuses forwarded batches above maxBatchBytes.
-func NewHandler(g *membership.Group, node *consensus.Node, leases Lessor, maxBatchBytes int) *Handler {
-	return &Handler{g, node, leases, maxBatchBytes}
+func NewHandler(members *membership.Manager, node *consensus.Node, leases Lessor, maxBatchBytes int) *Handler {
+	return &Handler{members, node, leases, maxBatchBytes}
 }
 
 // Confirm returns this member's term, and whether it counts as a voter.

@@ -28,7 +28,7 @@ type Config struct {
 	Calls   *call.Calls
 	Dir     *datadir.Dir
 	Node    *consensus.Node
-	Group   Group
+	Members Members
 	Workers *wait.Pool // runs reads that may wait for the disk
 
 	// Serving is done once the member refuses calls, and Stopped returns their error.
@@ -42,7 +42,7 @@ type Config struct {
 
 // A Group knows whether this member leads too few voters to confirm a read. *membership.Group
 // implements it.
-type Group interface {
+type Members interface {
 	MayBeReplaced() bool
 	CheckMajority() error
 	AwaitMajority(ctx, limit context.Context) error
@@ -108,15 +108,15 @@ func (r *Reader) barrier(ctx context.Context, o *kv.ReadOptions) error {
 	switch {
 	case AcceptsAnyAge(o):
 		return nil
-	case r.cfg.Group.MayBeReplaced(): // what such voters have confirmed proves nothing
+	case r.cfg.Members.MayBeReplaced(): // what such voters have confirmed proves nothing
 	case o.MaxStaleness == 0 && r.cfg.Node.UpToDate(), o.MaxStaleness > 0 && r.cfg.Node.Fresh(o.MaxStaleness):
 		return nil
 	}
 	for limit := r.cfg.Calls.Limit(ctx); ; {
-		if err := r.cfg.Node.Barrier(ctx, limit); err != nil || r.cfg.Group.CheckMajority() == nil {
+		if err := r.cfg.Node.Barrier(ctx, limit); err != nil || r.cfg.Members.CheckMajority() == nil {
 			return err
 		}
-		if err := r.cfg.Group.AwaitMajority(ctx, limit); err != nil {
+		if err := r.cfg.Members.AwaitMajority(ctx, limit); err != nil {
 			return err
 		}
 	}

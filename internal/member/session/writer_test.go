@@ -143,11 +143,11 @@ func TestExactlyOnce(t *testing.T) {
 			for i := range callers {
 				all.Go(func() {
 					for n := range writes {
-						patience := time.Hour
+						timeout := time.Hour
 						if n%5 == i%5 {
-							patience = 15 * time.Millisecond
+							timeout = 15 * time.Millisecond
 						}
-						ctx, cancel := context.WithTimeout(t.Context(), patience)
+						ctx, cancel := context.WithTimeout(t.Context(), timeout)
 						a := w.Do(ctx, t.Context(), &command.Op{Kind: command.Set, Key: fmt.Append(nil, i)})
 						cancel()
 						switch {

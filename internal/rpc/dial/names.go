@@ -12,8 +12,8 @@ import (
 const (
 	// lookUpTimeout allows for several name servers that do not answer.
 	lookUpTimeout = time.Minute
-	// freshPatience is how long a caller waits for a new answer if there is an older one.
-	freshPatience = 250 * time.Millisecond
+	// freshTimeout is how long a caller waits for a new answer if there is an older one.
+	freshTimeout = 250 * time.Millisecond
 	// maxNames limits the number of remembered names.
 	maxNames = 1024
 )
@@ -41,7 +41,7 @@ func (n *names) resolve(ctx context.Context, host, port string) ([]net.IPAddr, e
 	x, ended, known := n.refresh(host, port)
 	var impatient <-chan time.Time
 	if known {
-		impatient = time.After(freshPatience)
+		impatient = time.After(freshTimeout)
 	}
 	select {
 	case <-ended:

@@ -72,7 +72,7 @@ func (c *call) divideTime() (forWait, forAll time.Duration) {
 }
 
 // awaitChange returns nil when it is time to list the keys.
-func (c *call) awaitChange(keys kv.Range, after kv.Revision, patience time.Duration) error {
+func (c *call) awaitChange(keys kv.Range, after kv.Revision, timeout time.Duration) error {
 	if c.link != nil {
 		select {
 		case c.link.polls <- struct{}{}:
@@ -84,7 +84,7 @@ func (c *call) awaitChange(keys kv.Range, after kv.Revision, patience time.Durat
 	}
 	ctx, end := context.WithCancelCause(c.ctx)
 	defer end(nil)
-	defer time.AfterFunc(patience, func() { end(errUnchanged) }).Stop()
+	defer time.AfterFunc(timeout, func() { end(errUnchanged) }).Stop()
 	stop := func() { end(errStopping) }
 	defer context.AfterFunc(c.Stopping, stop)()
 	if srv, ok := ctx.Value(http.ServerContextKey).(*http.Server); ok {

@@ -31,10 +31,10 @@ func (u *Uploader) loadRestoreRecord() (r restoreRecord) {
 	return r
 }
 
-// Revived reports whether an automatic restore on this member has founded this state, and no person
+// AutoRestored reports whether an automatic restore on this member has founded this state, and no person
 // has chosen its timeline. The state is then the last one of the same service, and not a backup of
 // any age.
-func (u *Uploader) Revived(founded store.State) bool {
+func (u *Uploader) AutoRestored(founded store.State) bool {
 	o := u.loadRestoreRecord().Origin
 	return o.AutoRestored && o.FollowedTimeline == "" && u.cfg.Archive.Timeline == "" && founded.Revision == o.Revision+command.FoundingGap
 }

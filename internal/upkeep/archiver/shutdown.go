@@ -31,11 +31,11 @@ const (
 	ownElectionTimeout = time.Second
 )
 
-// Farewell is the final flush to the archive during a member's Shutdown or Close. It succeeds if a
+// FinalUpload is the final flush to the archive during a member's Shutdown or Close. It succeeds if a
 // bucket listing has returned everything that the member has applied. It also succeeds if a leader
 // remains that is not stopping, because that leader's own Shutdown will do the same flush. A nil
 // Farewell does nothing.
-type Farewell struct {
+type FinalUpload struct {
 	u                  *Uploader
 	began              time.Time
 	reserve            time.Duration
@@ -52,10 +52,10 @@ type Farewell struct {
 // Stop begins the final flush of a Shutdown. A leader uploads its writes while it still leads. Stop
 // returns early enough to leave the duration reserve for the rest of Shutdown, or half of the time
 // until the deadline if that is less.
-func (u *Uploader) Stop(ctx context.Context, reserve time.Duration) *Farewell {
+func (u *Uploader) Stop(ctx context.Context, reserve time.Duration) *FinalUpload {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout(ctx, reserve, defaultFlushTimeout))
 	defer cancel()
-	f := &Farewell{u: u, began: time.Now(), reserve: reserve}
+	f := &FinalUpload{u: u, began: time.Now(), reserve: reserve}
 	f.flush(ctx, u.follows)
 	return f
 }
@@ -63,7 +63,7 @@ func (u *Uploader) Stop(ctx context.Context, reserve time.Duration) *Farewell {
 // Complete is the whole final flush of a sole voter's Close. The member must not acknowledge writes
 // any more. Complete retries until ctx is done. It returns an error if the archive may lack writes.
 func (u *Uploader) Complete(ctx context.Context) error {
-	f := &Farewell{u: u, began: time.Now()}
+	f := &FinalUpload{u: u, began: time.Now()}
 	own := f.flush(ctx, func() bool { return false })
 	return cmp.Or(f.lacks(own), f.uncheckedRivals())
 }
@@ -72,7 +72,7 @@ func (u *Uploader) follows() bool { return !u.cfg.Node.Leads(u.cfg.State.State()
 
 // flush waits until the archive has the member's present state, givesUp returns true, or ctx is
 // done. It returns that state.
-func (f *Farewell) flush(ctx context.Context, givesUp func() bool) chunkBoundary {
+func (f *FinalUpload) flush(ctx context.Context, givesUp func() bool) chunkBoundary {
 	u := f.u
 	u.awaitOwnElection(ctx)
 	own := u.boundaries.newest()
@@ -92,7 +92,7 @@ func (f *Farewell) flush(ctx context.Context, givesUp func() bool) chunkBoundary
 // checkRivals marks the clusters that were restored from this one, once the archive has all writes
 // up to own. A member that stops alone retries. It insists until ctx is done, unless no listing has
 // succeeded since the stop began. Other members make one short attempt.
-func (f *Farewell) checkRivals(ctx context.Context, own chunkBoundary) {
+func (f *FinalUpload) checkRivals(ctx context.Context, own chunkBoundary) {
 	if f.rivalsChecked.Load() || !f.isArchived(own) {
 		return
 	}
@@ -118,7 +118,7 @@ func (f *Farewell) checkRivals(ctx context.Context, own chunkBoundary) {
 }
 
 // uncheckedRivals returns an error if checkRivals has insisted in vain.
-func (f *Farewell) uncheckedRivals() error {
+func (f *FinalUpload) uncheckedRivals() error {
 	f.u.mu.Lock()
 	defer f.u.mu.Unlock()
 	if f.u.rivalsErr == nil {
@@ -139,9 +139,9 @@ func (u *Uploader) awaitOwnElection(ctx context.Context) {
 
 // Stopped is used instead of Stop if the member has already stopped, for example after a failure.
 // The result uploads nothing, and judges by the listings made before.
-func (u *Uploader) Stopped() *Farewell {
+func (u *Uploader) Stopped() *FinalUpload {
 	u.noteDivergence()
-	return &Farewell{u: u, alreadyStopped: true}
+	return &FinalUpload{u: u, alreadyStopped: true}
 }
 
 // stepTimeout returns how long one step of Shutdown may take if it must leave reserve for the later
@@ -156,7 +156,7 @@ func stepTimeout(ctx context.Context, reserve, unlimited time.Duration) time.Dur
 
 // Finish is called after the leadership has been transferred. It uploads the member's last writes,
 // unless succeeded reports that another member leads, has those writes, and is not stopping.
-func (f *Farewell) Finish(ctx context.Context, succeeded func(context.Context) bool) {
+func (f *FinalUpload) Finish(ctx context.Context, succeeded func(context.Context) bool) {
 	if f == nil {
 		return
 	}
@@ -209,7 +209,7 @@ func (u *Uploader) orphanedWrite() uint64 {
 // isArchived reports whether a single bucket listing has returned all changes up to m, after a base
 // backup that is not suspect. A listing from before the shutdown counts only if the bucket fails or
 // hangs.
-func (f *Farewell) isArchived(m chunkBoundary) bool {
+func (f *FinalUpload) isArchived(m chunkBoundary) bool {
 	u := f.u
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -222,7 +222,7 @@ func (f *Farewell) isArchived(m chunkBoundary) bool {
 
 // Err returns an error if the archive may lack writes of this member, so that its data directory
 // must be kept. The answer is final once the member applies no more entries.
-func (f *Farewell) Err() error {
+func (f *FinalUpload) Err() error {
 	if f == nil || f.handedOver.Load() {
 		return nil
 	}
@@ -230,7 +230,7 @@ func (f *Farewell) Err() error {
 }
 
 // lacks returns an error if the archive may lack writes up to own.
-func (f *Farewell) lacks(own chunkBoundary) error {
+func (f *FinalUpload) lacks(own chunkBoundary) error {
 	shown := f.isArchived(own) || own.state.CommandTerm == 0 // a member that has never had a leader has nothing to archive
 	f.u.mu.Lock()
 	defer f.u.mu.Unlock()

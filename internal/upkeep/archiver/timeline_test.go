@@ -137,7 +137,7 @@ func TestChunkOfAnotherLogIsRefused(t *testing.T) {
 	}
 }
 
-func TestPatienceReturns(t *testing.T) {
+func TestTimeoutReturns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		inner := &membucket.Bucket{}
 		b := &bucket{inner: inner}
@@ -154,7 +154,7 @@ func TestPatienceReturns(t *testing.T) {
 }
 
 // After a gap, the archive gets no new point until a base has arrived.
-func TestOnlyLargeBasesGetMorePatience(t *testing.T) {
+func TestOnlyLargeBasesGetMoreTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		inner := &membucket.Bucket{}
 		inner.SetFaults(func(string, string) membucket.Fault { return membucket.Hang })

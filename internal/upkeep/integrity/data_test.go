@@ -23,7 +23,7 @@ type mirrors struct {
 	Peers
 	Node
 	FSM
-	keeper *Keeper
+	keeper *Checker
 }
 
 func (*mirrors) Members() []kv.Member {

@@ -29,24 +29,24 @@ const (
 )
 
 // replaceState replaces the state with that of the first peer that can send one.
-func (k *Keeper) replaceState(ctx context.Context, e *episode) error {
+func (chk *Checker) replaceState(ctx context.Context, e *episode) error {
 	// Each member takes the turn before it asks again, so of two that can reach each other, at most
 	// one goes on.
-	k.fetching.Store(true)
-	defer k.fetching.Store(false)
-	s := k.situation(e)
+	chk.fetching.Store(true)
+	defer chk.fetching.Store(false)
+	s := chk.situation(e)
 	s.Leads = false
-	k.askPeers(ctx, s, e)
+	chk.askPeers(ctx, s, e)
 	step := condition.Next(s)
 	switch {
-	case k.cfg.FSM.Generation() != e.generation || s.Grade.MaySend():
+	case chk.cfg.FSM.Generation() != e.generation || s.Grade.MaySend():
 		return ErrReplaced
 	case step.Action != condition.Fetch:
 		return whyNot(step.Action, s.Peers)
 	}
 	errs := errNoSource
 	for _, p := range step.Peers {
-		err := k.fetch(ctx, p, e.generation)
+		err := chk.fetch(ctx, p, e.generation)
 		if err == nil || errors.Is(err, ErrReplaced) {
 			return err
 		}
@@ -57,22 +57,22 @@ func (k *Keeper) replaceState(ctx context.Context, e *episode) error {
 
 // fetch replaces the state with a member's. It applies the log to that state first, because the
 // applied index must not decrease.
-func (k *Keeper) fetch(ctx context.Context, from condition.Peer, generation uint64) (err error) {
-	dir, fsm := k.cfg.Dir, k.cfg.FSM
+func (chk *Checker) fetch(ctx context.Context, from condition.Peer, generation uint64) (err error) {
+	dir, fsm := chk.cfg.Dir, chk.cfg.FSM
 	applied := dir.State.State().Index
 	pin, _ := dir.Log.Pin(applied + 1) // without it, the replay may fail, and the next attempt begins later
 	defer pin.Release()
-	k.cfg.Logger.Info("fetching a fresh state", "from", from.ID)
-	fresh, err := k.receive(ctx, from, applied, pin)
+	chk.cfg.Logger.Info("fetching a fresh state", "from", from.ID)
+	fresh, err := chk.receive(ctx, from, applied, pin)
 	if err != nil {
 		return err
 	}
 	defer func() {
 		if err := dir.Discard(fresh); err != nil {
-			k.cfg.Logger.Warn("could not delete the files of a repair; they will be deleted at the next start", "error", err)
+			chk.cfg.Logger.Warn("could not delete the files of a repair; they will be deleted at the next start", "error", err)
 		}
 	}()
-	if err := k.awaitRaft(ctx, max(fresh.State().Index, fsm.Handed())); err != nil {
+	if err := chk.awaitRaft(ctx, max(fresh.State().Index, fsm.Handed())); err != nil {
 		return err
 	}
 	for i := 0; i < catchUpRounds && fresh.State().Index+fewEntries < fsm.Handed(); i++ {
@@ -90,7 +90,7 @@ func (k *Keeper) fetch(ctx context.Context, from condition.Peer, generation uint
 		if err := dir.Replace(from.ID, config, func() error { return dir.State.Replace(fresh) }); err != nil {
 			return err
 		}
-		k.cfg.hear([]condition.Peer{from})
+		chk.cfg.hear([]condition.Peer{from})
 		fsm.Replaced()
 		return nil
 	})
@@ -98,17 +98,17 @@ func (k *Keeper) fetch(ctx context.Context, from condition.Peer, generation uint
 
 // receive opens a member's state beside the live one. If a long transfer breaks off, it asks the
 // same member again, because another one could not use the files that have arrived.
-func (k *Keeper) receive(ctx context.Context, from condition.Peer, applied uint64, pin *raftlog.Pin) (fresh *store.Store, err error) {
+func (chk *Checker) receive(ctx context.Context, from condition.Peer, applied uint64, pin *raftlog.Pin) (fresh *store.Store, err error) {
 	r := &pinningReader{pin: pin}
 	for resumptions := 0; ; resumptions++ {
 		began := time.Now()
-		err = k.cfg.States.FetchState(ctx, from.ID, from.Addr, applied, func(stream io.Reader) (err error) {
+		err = chk.cfg.States.FetchState(ctx, from.ID, from.Addr, applied, func(stream io.Reader) (err error) {
 			r.Reader = stream
-			fresh, err = k.cfg.Dir.Receive(r)
+			fresh, err = chk.cfg.Dir.Receive(r)
 			return err
 		})
-		long := r.brokenAt.Sub(began) > k.cfg.ElectionTimeout
-		if err == nil || !long || resumptions == maxResumptions || wait.Pause(ctx, nil, k.cfg.ElectionTimeout) != nil {
+		long := r.brokenAt.Sub(began) > chk.cfg.ElectionTimeout
+		if err == nil || !long || resumptions == maxResumptions || wait.Pause(ctx, nil, chk.cfg.ElectionTimeout) != nil {
 			return fresh, err
 		}
 	}
@@ -117,10 +117,10 @@ func (k *Keeper) receive(ctx context.Context, from condition.Peer, applied uint6
 // awaitRaft waits until raft has taken the entries up to index from the log. Before that, the log
 // may end or differ there, and raft may still need entries that the state would make look
 // dispensable.
-func (k *Keeper) awaitRaft(ctx context.Context, index uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, k.cfg.allows(timeouts.ReachIndex))
+func (chk *Checker) awaitRaft(ctx context.Context, index uint64) error {
+	ctx, cancel := context.WithTimeout(ctx, chk.cfg.allows(timeouts.ReachIndex))
 	defer cancel()
-	for k.cfg.Node.Dispatched() < index {
+	for chk.cfg.Node.Dispatched() < index {
 		wait.Retry(ctx, nil)
 		if ctx.Err() != nil {
 			return fmt.Errorf("this member has not learned that entry %d is committed", index)
@@ -155,33 +155,33 @@ func (r *pinningReader) Read(p []byte) (int, error) {
 
 // SendState writes this member's state to w for another member, once it has reached index. It
 // verifies each file before it sends it.
-func (k *Keeper) SendState(ctx context.Context, to string, index uint64, w io.Writer) error {
-	if !slices.ContainsFunc(k.cfg.Peers.Members(), func(m kv.Member) bool { return m.ID == to }) {
+func (chk *Checker) SendState(ctx context.Context, to string, index uint64, w io.Writer) error {
+	if !slices.ContainsFunc(chk.cfg.Peers.Members(), func(m kv.Member) bool { return m.ID == to }) {
 		return fmt.Errorf("%w: %s", kv.ErrMemberNotFound, to)
 	}
 	select {
-	case k.sending <- struct{}{}:
-		defer k.sending.Unlock()
+	case chk.sending <- struct{}{}:
+		defer chk.sending.Unlock()
 	default:
 		return fmt.Errorf("%w: the state is being sent already", kv.ErrOverloaded)
 	}
-	limit, cancel := context.WithTimeout(ctx, k.cfg.allows(timeouts.ReachIndex))
+	limit, cancel := context.WithTimeout(ctx, chk.cfg.allows(timeouts.ReachIndex))
 	defer cancel()
-	if k.cfg.Node.WaitApplied(limit, limit, index) != nil {
+	if chk.cfg.Node.WaitApplied(limit, limit, index) != nil {
 		return fmt.Errorf("it has not applied entry %d yet", index)
 	}
-	received, err := k.cfg.Peers.Received(ctx, to)
+	received, err := chk.cfg.Peers.Received(ctx, to)
 	if err != nil {
 		return err
 	}
-	c, err := k.cfg.Dir.Checkpoint()
+	c, err := chk.cfg.Dir.Checkpoint()
 	if err != nil {
 		return err
 	}
 	c.Resume(received)
-	k.cfg.Logger.Info("sending the state to repair a member", "to", to, "index", c.State.Index)
-	defer k.cfg.SendRate.BeginTransfer()()
-	stream := c.Reader(k.cfg.Dir.Identity.Cluster())
-	_, err = io.CopyBuffer(w, k.cfg.SendRate.Reader(ctx, stream), make([]byte, 256<<10))
+	chk.cfg.Logger.Info("sending the state to repair a member", "to", to, "index", c.State.Index)
+	defer chk.cfg.SendRate.BeginTransfer()()
+	stream := c.Reader(chk.cfg.Dir.Identity.Cluster())
+	_, err = io.CopyBuffer(w, chk.cfg.SendRate.Reader(ctx, stream), make([]byte, 256<<10))
 	return errors.Join(err, stream.Close(), c.Close())
 }

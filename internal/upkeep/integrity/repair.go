@@ -33,20 +33,20 @@ var (
 )
 
 // RepairStatus returns the progress of the repair.
-func (k *Keeper) RepairStatus() RepairStatus {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	s := k.status
-	s.Refusal = k.cfg.Dir.Denies(condition.Grade.MayApply)
-	s.Running = k.fetching.Load()
+func (chk *Checker) RepairStatus() RepairStatus {
+	chk.mu.Lock()
+	defer chk.mu.Unlock()
+	s := chk.status
+	s.Refusal = chk.cfg.Dir.Denies(condition.Grade.MayApply)
+	s.Running = chk.fetching.Load()
 	s.Kept = slices.Clone(s.Kept)
 	return s
 }
 
-func (k *Keeper) update(change func(*RepairStatus)) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	change(&k.status)
+func (chk *Checker) update(change func(*RepairStatus)) {
+	chk.mu.Lock()
+	defer chk.mu.Unlock()
+	change(&chk.status)
 }
 
 // backoff spaces out the attempts of something that fails.
@@ -80,53 +80,53 @@ type outcome struct {
 
 // repair looks for a step once per election timeout, until ctx is done or the member must stop.
 // Steps that take long run beside it, one at a time, so that a leader can still hand over.
-func (k *Keeper) repair(ctx context.Context) error {
+func (chk *Checker) repair(ctx context.Context) error {
 	var e episode
 	var tidied time.Time
 	var running chan outcome // nil unless a step is running
-	for ; ctx.Err() == nil; wait.Pause(ctx, k.wake, k.cfg.takes(1)) {
+	for ; ctx.Err() == nil; wait.Pause(ctx, chk.wake, chk.cfg.takes(1)) {
 		select {
 		case o := <-running:
 			running, tidied = nil, time.Time{}
-			k.ended(&e, o)
+			chk.ended(&e, o)
 		default:
 		}
-		if time.Since(tidied) >= k.cfg.takes(timeouts.Tidy) {
+		if time.Since(tidied) >= chk.cfg.takes(timeouts.Tidy) {
 			tidied = time.Now()
-			k.tidy()
+			chk.tidy()
 		}
-		if g := k.cfg.FSM.Generation(); g != e.generation {
+		if g := chk.cfg.FSM.Generation(); g != e.generation {
 			e = episode{generation: g}
 		}
-		s := k.situation(&e)
+		s := chk.situation(&e)
 		if s.Grade.MaySend() && !s.LogDamaged {
-			k.update(func(s *RepairStatus) { s.Err = nil })
+			chk.update(func(s *RepairStatus) { s.Err = nil })
 			e = (episode{generation: e.generation, handOvers: e.handOvers})
 			if s.Grade.MayLead() || !s.Leads {
 				continue
 			}
 		} else if !e.reported {
 			e.reported = true
-			k.report(s)
+			chk.report(s)
 		}
 		idle := running == nil && !e.attempts.waits()
 		if !idle && !s.Leads {
 			continue
 		}
-		k.askPeers(ctx, s, &e)
+		chk.askPeers(ctx, s, &e)
 		switch step := condition.Next(s); {
-		case step.Action == condition.Stop && !k.cfg.Dir.HasPeers():
+		case step.Action == condition.Stop && !chk.cfg.Dir.HasPeers():
 			return s.Why
 		case step.Action == condition.HandOver:
-			k.handOver(ctx, s, step.Peers[0], &e)
+			chk.handOver(ctx, s, step.Peers[0], &e)
 		case idle && step.Action != condition.Nothing:
 			done, own := make(chan outcome, 1), episode{generation: e.generation, trusted: e.trusted}
 			running = done
-			k.tasks.Go(func() {
-				o := k.take(ctx, s, step, &own)
+			chk.tasks.Go(func() {
+				o := chk.take(ctx, s, step, &own)
 				o.generation = own.generation
 				done <- o
-				wait.Wake(k.wake)
+				wait.Wake(chk.wake)
 			})
 		}
 	}
@@ -134,38 +134,38 @@ func (k *Keeper) repair(ctx context.Context) error {
 }
 
 // situation returns what this member knows without asking its peers.
-func (k *Keeper) situation(e *episode) *condition.Situation {
-	s := &condition.Situation{Condition: k.condition(), LogDamaged: k.cfg.Dir.LogDamage() != nil, Trusted: e.trusted}
-	s.Leader, _, s.Leads = k.cfg.Node.Leader()
+func (chk *Checker) situation(e *episode) *condition.Situation {
+	s := &condition.Situation{Condition: chk.condition(), LogDamaged: chk.cfg.Dir.LogDamage() != nil, Trusted: e.trusted}
+	s.Leader, _, s.Leads = chk.cfg.Node.Leader()
 	if s.Grade == condition.Outvoted {
-		s.Trusted = k.cfg.Dir.Majority()
+		s.Trusted = chk.cfg.Dir.Majority()
 	}
 	return s
 }
 
 // askPeers adds the table of peers to s.
-func (k *Keeper) askPeers(ctx context.Context, s *condition.Situation, e *episode) {
-	s.Peers = k.cfg.Peers.Conditions(ctx)
-	k.cfg.hear(s.Peers)
+func (chk *Checker) askPeers(ctx context.Context, s *condition.Situation, e *episode) {
+	s.Peers = chk.cfg.Peers.Conditions(ctx)
+	chk.cfg.hear(s.Peers)
 	for i := range s.Peers {
 		s.Peers[i].Ready = s.Peers[i].Ready && !e.handOvers[s.Peers[i].ID].waits()
 	}
 }
 
 // take takes a step other than HandOver.
-func (k *Keeper) take(ctx context.Context, s *condition.Situation, step condition.Step, e *episode) (o outcome) {
+func (chk *Checker) take(ctx context.Context, s *condition.Situation, step condition.Step, e *episode) (o outcome) {
 	began, what := time.Now(), "state"
 	switch step.Action {
 	case condition.Compare:
-		o.trusted, o.err = k.compares.data(ctx, toRepair)
-		if o.err == nil && !slices.ContainsFunc(o.trusted, func(id string) bool { return id != k.cfg.ID && !slices.Contains(e.trusted, id) }) {
+		o.trusted, o.err = chk.compares.data(ctx, toRepair)
+		if o.err == nil && !slices.ContainsFunc(o.trusted, func(id string) bool { return id != chk.cfg.ID && !slices.Contains(e.trusted, id) }) {
 			o.err = errNoSource // no peer has answered that had not done so before
 		}
 		return o
 	case condition.Fetch:
-		o.err = k.replaceState(ctx, e)
+		o.err = chk.replaceState(ctx, e)
 	case condition.DropLog:
-		what, o.err = "log", k.dropLog(ctx)
+		what, o.err = "log", chk.dropLog(ctx)
 	default:
 		return outcome{err: whyNot(step.Action, s.Peers)}
 	}
@@ -173,9 +173,9 @@ func (k *Keeper) take(ctx context.Context, s *condition.Situation, step conditio
 		o.err = nil
 	}
 	if o.err == nil {
-		k.cfg.Logger.Info("repaired this member", "what", what, "took", time.Since(began))
-		k.update(func(s *RepairStatus) { s.Repairs++ })
-		k.tasks.Go(func() { k.scrubs.now(ctx) }) // the result is in the status
+		chk.cfg.Logger.Info("repaired this member", "what", what, "took", time.Since(began))
+		chk.update(func(s *RepairStatus) { s.Repairs++ })
+		chk.tasks.Go(func() { chk.scrubs.now(ctx) }) // the result is in the status
 	}
 	return o
 }
@@ -196,80 +196,80 @@ func whyNot(action condition.Action, peers []condition.Peer) error {
 }
 
 // ended records the outcome of a step.
-func (k *Keeper) ended(e *episode, o outcome) {
+func (chk *Checker) ended(e *episode, o outcome) {
 	if o.trusted != nil && o.generation == e.generation {
 		e.trusted = o.trusted
 	}
 	switch {
 	case o.err == nil:
-		k.update(func(s *RepairStatus) { s.Err = nil })
+		chk.update(func(s *RepairStatus) { s.Err = nil })
 	case errors.Is(o.err, errNotMyTurn):
-		e.attempts.until = time.Now().Add(rand.N(k.cfg.takes(timeouts.TakeTurns)))
+		e.attempts.until = time.Now().Add(rand.N(chk.cfg.takes(timeouts.TakeTurns)))
 	default:
-		e.attempts.failed(k.cfg.takes(1), k.cfg.takes(timeouts.MaxRepairRetry))
-		k.update(func(s *RepairStatus) { s.Err = o.err })
-		k.cfg.Logger.Warn("could not repair this member", "error", o.err, "retry", e.attempts.pause)
+		e.attempts.failed(chk.cfg.takes(1), chk.cfg.takes(timeouts.MaxRepairRetry))
+		chk.update(func(s *RepairStatus) { s.Err = o.err })
+		chk.cfg.Logger.Warn("could not repair this member", "error", o.err, "retry", e.attempts.pause)
 	}
 }
 
-func (k *Keeper) report(s *condition.Situation) {
+func (chk *Checker) report(s *condition.Situation) {
 	if s.Grade != condition.Outvoted {
-		k.cfg.Logger.Error("this member has damaged files", "error", cmp.Or(k.cfg.Dir.Damage(), s.Why))
+		chk.cfg.Logger.Error("this member has damaged files", "error", cmp.Or(chk.cfg.Dir.Damage(), s.Why))
 	}
-	if err := k.cfg.Dir.RecordDamage(); err != nil {
-		k.cfg.Logger.Error("could not record the damage; the next start will not know about it", "error", err)
+	if err := chk.cfg.Dir.RecordDamage(); err != nil {
+		chk.cfg.Logger.Error("could not record the damage; the next start will not know about it", "error", err)
 	}
 }
 
 // tidy deletes damaged logs that are no longer needed, and notices that an operator has deleted a
 // kept state.
-func (k *Keeper) tidy() {
-	dir := k.cfg.Dir
+func (chk *Checker) tidy() {
+	dir := chk.cfg.Dir
 	kept, err := dir.Kept()
 	if err == nil {
-		k.update(func(s *RepairStatus) { s.Kept = kept })
+		chk.update(func(s *RepairStatus) { s.Kept = kept })
 	}
 	if !dir.Identity.Lost() {
 		err = errors.Join(err, dir.DropLogsSetAside())
 	}
 	if err != nil {
-		k.cfg.Logger.Debug("could not look for what repairs have left", "error", err)
+		chk.cfg.Logger.Debug("could not look for what repairs have left", "error", err)
 	}
 }
 
 // dropLog appends an entry, which begins a new file, and drops the files before it.
-func (k *Keeper) dropLog(ctx context.Context) error {
-	limit, cancel := context.WithTimeout(ctx, k.cfg.allows(timeouts.NewEntry))
+func (chk *Checker) dropLog(ctx context.Context) error {
+	limit, cancel := context.WithTimeout(ctx, chk.cfg.allows(timeouts.NewEntry))
 	defer cancel()
-	index, err := k.cfg.Node.Append(limit, command.Alone(&command.Op{Kind: command.Epoch, Member: []byte(k.cfg.ID)}))
+	index, err := chk.cfg.Node.Append(limit, command.Alone(&command.Op{Kind: command.Epoch, Member: []byte(chk.cfg.ID)}))
 	if err == nil {
-		err = k.cfg.Node.WaitApplied(limit, limit, index)
+		err = chk.cfg.Node.WaitApplied(limit, limit, index)
 	}
 	if err != nil {
 		return fmt.Errorf("wait for a new log entry: %w", err)
 	}
-	wait.Pause(ctx, nil, k.cfg.takes(timeouts.LogGrace))
+	wait.Pause(ctx, nil, chk.cfg.takes(timeouts.LogGrace))
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	return cmp.Or(k.cfg.Dir.DropDamagedLog(), k.cfg.Dir.LogDamage())
+	return cmp.Or(chk.cfg.Dir.DropDamagedLog(), chk.cfg.Dir.LogDamage())
 }
 
 // handOver transfers the leadership.
-func (k *Keeper) handOver(ctx context.Context, s *condition.Situation, to condition.Peer, e *episode) {
+func (chk *Checker) handOver(ctx context.Context, s *condition.Situation, to condition.Peer, e *episode) {
 	var err error
 	select {
-	case err = <-k.cfg.Node.HandOver(to.ID, to.Addr):
+	case err = <-chk.cfg.Node.HandOver(to.ID, to.Addr):
 	case <-ctx.Done():
 		return
 	}
-	k.cfg.Logger.Info("handing over the leadership, because this member is "+s.Grade.String(), "to", to.ID, "error", err)
+	chk.cfg.Logger.Info("handing over the leadership, because this member is "+s.Grade.String(), "to", to.ID, "error", err)
 	if e.handOvers == nil || err == nil {
 		e.handOvers = map[string]backoff{}
 	}
 	if err != nil && s.Grade.MayApply() { // otherwise there are no writes to hold up
 		b := e.handOvers[to.ID]
-		b.failed(k.cfg.takes(timeouts.FirstHandOverRetry), k.cfg.takes(timeouts.MaxHandOverRetry))
+		b.failed(chk.cfg.takes(timeouts.FirstHandOverRetry), chk.cfg.takes(timeouts.MaxHandOverRetry))
 		e.handOvers[to.ID] = b
 	}
 }

@@ -19,12 +19,12 @@ func (e *Engine) LiveSize() int64 { return e.live.Load() }
 // SizeWithoutWaste is like LiveSize, but leaves out the values to which no row refers.
 func (e *Engine) SizeWithoutWaste() int64 { return e.used.Load() }
 
-// deletionPatience is how long AwaitDeletions waits. A reader may need old files for much longer.
-const deletionPatience = 2 * time.Second
+// deletionTimeout is how long AwaitDeletions waits. A reader may need old files for much longer.
+const deletionTimeout = 2 * time.Second
 
 // AwaitDeletions waits until Pebble has deleted the files that compactions have replaced.
 func (e *Engine) AwaitDeletions(ctx context.Context) error {
-	for began := time.Now(); time.Since(began) < deletionPatience; {
+	for began := time.Now(); time.Since(began) < deletionTimeout; {
 		if err := e.MeasureNow(); err != nil {
 			return err
 		}

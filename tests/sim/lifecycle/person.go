@@ -24,8 +24,8 @@ type situation struct {
 	remedy func(*site, *machine)
 }
 
-// patience is how long after the last fault a person looks. By then, each automatic remedy has had its turn.
-const patience = minute
+// timeout is how long after the last fault a person looks. By then, each automatic remedy has had its turn.
+const timeout = minute
 
 // situations returns the list. The first one that holds is counted, so special cases come before general ones.
 func situations() []situation {
@@ -133,7 +133,7 @@ func lostSite() situation {
 
 // callPerson reports whether a person has helped. quiet is the time since the last fault.
 func (s *site) callPerson(quiet time.Duration) bool {
-	if quiet < patience {
+	if quiet < timeout {
 		return false
 	}
 	for _, one := range situations() {

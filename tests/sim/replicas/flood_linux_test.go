@@ -42,7 +42,7 @@ func (a *app) flood() (finish func()) {
 	return func() {
 		a.t.Helper()
 		var rate float64
-		err := cluster.Poll(patience, func() bool {
+		err := cluster.Poll(timeout, func() bool {
 			rate = float64(done.Load()) / time.Since(began).Seconds()
 			return rate >= minRate
 		})

@@ -25,7 +25,7 @@ import (
 const (
 	theCommand = "REPLKV_TEST_COMMAND" // the built program; set only inside the test's own network
 	name       = "app.test"
-	patience   = 90 * time.Second
+	timeout    = 90 * time.Second
 )
 
 // TestReplicasComeAndGo does to a store under load what an orchestrator does to a stateless
@@ -127,7 +127,7 @@ func newApp(t *testing.T) *app {
 	a.dns, err = process.Start(cmd)
 	a.check(err)
 	t.Cleanup(a.dns.Kill)
-	if cluster.Poll(patience, func() bool { return strings.Contains(a.dns.Log.String(), "read "+a.records) }) != nil {
+	if cluster.Poll(timeout, func() bool { return strings.Contains(a.dns.Log.String(), "read "+a.records) }) != nil {
 		t.Fatalf("dnsmasq: %s", &a.dns.Log)
 	}
 	return a
@@ -155,11 +155,11 @@ func (a *app) start(r *replica) {
 func (a *app) awaitReady(r *replica) {
 	a.t.Helper()
 	var err error
-	if cluster.Poll(patience, func() bool { err = process.Probe(r.ip() + ":8080"); return err == nil }) != nil {
+	if cluster.Poll(timeout, func() bool { err = process.Probe(r.ip() + ":8080"); return err == nil }) != nil {
 		a.t.Fatalf("%s is not ready: %v", r.host(), err)
 	}
 	for _, want := range []string{"metrics at ", fmt.Sprintf("member %s is ready at %s:7000", r.host(), r.ip())} {
-		if line, err := r.Line(patience); err != nil || !strings.HasPrefix(line, want) {
+		if line, err := r.Line(timeout); err != nil || !strings.HasPrefix(line, want) {
 			a.t.Fatalf("got %q, %v, want %q", line, err, want)
 		}
 	}
@@ -240,7 +240,7 @@ func (a *app) settle() {
 	a.t.Helper()
 	var got kv.Membership
 	var err error
-	if cluster.Poll(patience, func() bool {
+	if cluster.Poll(timeout, func() bool {
 		got, err = a.listed[0].client.Members(a.t.Context())
 		return got.Voters() == len(a.listed) && len(got.Members) == len(a.listed) && !slices.ContainsFunc(a.listed, func(r *replica) bool {
 			_, in := got.Find(r.host())

@@ -84,7 +84,7 @@ func (r *Load) excused(err error) bool {
 func (c *client) do(ctx context.Context, op *Op, call func(ctx context.Context, db concurrency.Store) error) error {
 	db, id := c.store()
 	op.Client, op.Member = c.number, id
-	ctx, cancel := context.WithTimeout(ctx, c.patience())
+	ctx, cancel := context.WithTimeout(ctx, c.timeout())
 	defer cancel()
 	c.r.hist.begin(op)
 	err := call(ctx, db)
@@ -132,8 +132,8 @@ func told(err error) bool {
 	return errors.Is(err, replkv.ErrConflict) || errors.Is(err, replkv.ErrNotFound) || errors.Is(err, replkv.ErrLeaseNotFound) || errors.Is(err, replkv.ErrCompacted)
 }
 
-// patience returns how long the client waits for a response.
-func (c *client) patience() time.Duration {
+// timeout returns how long the client waits for a response.
+func (c *client) timeout() time.Duration {
 	if c.rng.IntN(4) == 0 {
 		return time.Duration(1+c.rng.Int64N(int64(4*c.r.cfg.Delay/time.Millisecond)+10)) * time.Millisecond // often too short
 	}

@@ -150,7 +150,7 @@ func (h *holder) setWithTTL(ctx context.Context) bool {
 // ask executes an operation on leases.
 func (h *holder) ask(ctx context.Context, call func(context.Context, concurrency.Store) error) error {
 	db, _ := h.store()
-	ctx, cancel := context.WithTimeout(ctx, h.patience())
+	ctx, cancel := context.WithTimeout(ctx, h.timeout())
 	defer cancel()
 	err := call(ctx, db)
 	h.named(ctx, "lease operation", err)

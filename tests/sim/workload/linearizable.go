@@ -81,9 +81,9 @@ func registerModel(known map[string]replkv.Revision) porcupine.Model {
 	}
 }
 
-// checkerPatience limits how long checking a history may take in real time. It normally takes
+// checkerTimeout limits how long checking a history may take in real time. It normally takes
 // milliseconds.
-const checkerPatience = time.Minute
+const checkerTimeout = time.Minute
 
 // linearizable returns the operations to check. It omits those that neither had an effect nor
 // returned any information.
@@ -109,13 +109,13 @@ func (registers) check(r *Load) {
 	}
 	h, model := linearizable(ops), registerModel(known)
 	r.cfg.Count(CountHistories, registerKeys)
-	switch result := porcupine.CheckOperationsTimeout(model, h, checkerPatience); result {
+	switch result := porcupine.CheckOperationsTimeout(model, h, checkerTimeout); result {
 	case porcupine.Illegal:
-		_, info := porcupine.CheckOperationsVerbose(model, h, checkerPatience)
+		_, info := porcupine.CheckOperationsVerbose(model, h, checkerTimeout)
 		r.fail("the registers are not linearizable: %s", r.picture(model, info))
 	case porcupine.Unknown:
 		r.cfg.Count(CountUndecided, registerKeys)
-		r.fail("could not decide within %v whether the registers are linearizable", checkerPatience)
+		r.fail("could not decide within %v whether the registers are linearizable", checkerTimeout)
 	}
 }
 

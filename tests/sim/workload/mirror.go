@@ -48,7 +48,7 @@ func (*mirrors) clients(r *Load) []func(context.Context) {
 	return []func(context.Context){func(ctx context.Context) {
 		for n := 0; ctx.Err() == nil; n++ {
 			store, _ := c.store()
-			call, cancel := context.WithTimeout(ctx, c.patience())
+			call, cancel := context.WithTimeout(ctx, c.timeout())
 			if key := fmt.Sprint(c.rng.IntN(10)); n%4 == 0 {
 				table(store).Delete(call, key) // the judge needs no outcome
 			} else {

@@ -37,7 +37,7 @@ func (j *jobs) clients(r *Load) []func(context.Context) {
 	out := []func(context.Context){func(ctx context.Context) {
 		for n := 0; ctx.Err() == nil; n++ {
 			store, _ := producer.store()
-			call, cancel := context.WithTimeout(ctx, producer.patience())
+			call, cancel := context.WithTimeout(ctx, producer.timeout())
 			_, err := jobQueue(store).Enqueue(call, n)
 			cancel()
 			j.outcomes = append(j.outcomes, replkv.OutcomeOf(err))

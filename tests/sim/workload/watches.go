@@ -79,7 +79,7 @@ func (c *client) compact(ctx context.Context) {
 		member, _ := c.db()
 		db := member.(*replkv.DB)
 		if rev := db.Status().Revision - replkv.Revision(c.rng.IntN(50)); rev > 1 {
-			call, cancel := context.WithTimeout(ctx, c.patience())
+			call, cancel := context.WithTimeout(ctx, c.timeout())
 			db.Compact(call, rev)
 			cancel()
 		}

@@ -125,7 +125,7 @@ func (r *replay) once(seed string, i int) (string, error) {
 	if err := os.MkdirAll(out, 0o755); err != nil {
 		return "", err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, r.binary)
 	// The environment and the length of paths must be the same on every machine, because the process
@@ -145,6 +145,6 @@ func (r *replay) once(seed string, i int) (string, error) {
 	return trace, nil
 }
 
-// patience limits how long a run may take. It normally takes seconds, but it may hang forever,
+// timeout limits how long a run may take. It normally takes seconds, but it may hang forever,
 // because goroutines cannot be preempted.
-const patience = 5 * time.Minute
+const timeout = 5 * time.Minute

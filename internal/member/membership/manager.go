@@ -53,8 +53,8 @@ type Config struct {
 	Names Names
 	// FindAddr is true if Addr is only a placeholder, and the member's address is one of those from Names.
 	FindAddr bool
-	// Revival is nil unless founders begin with the data in an archive.
-	Revival *Revival
+	// AutoRestore is nil unless founders begin with the data in an archive.
+	AutoRestore *AutoRestore
 	// MayFound returns an error if the archive has data, or cannot be read. The founders then start
 	// no empty cluster. It is nil with Revival, and without an archive.
 	MayFound func(context.Context) error
@@ -80,8 +80,8 @@ type Config struct {
 	Tried func() bool
 }
 
-// Group is this member's view of the cluster.
-type Group struct {
+// Manager is this member's view of the cluster.
+type Manager struct {
 	cfg         Config
 	settings    place.Settings
 	standing    standing
@@ -110,16 +110,16 @@ type Group struct {
 }
 
 // New returns a Group and decides whether the member may vote from the start.
-func New(cfg Config) *Group {
-	g := &Group{cfg: cfg, settings: cfg.settings(), peers: tracker.New(cfg.Logger, cfg.ElectionTimeout, cfg.Busy), flush: wait.NewChore(), stir: make(chan struct{}, 1)}
-	g.members, g.environment, g.gate = newMembers(g), newEnvironment(&cfg, g), &gate{g: g}
-	g.raising.done, g.raising.confirm = context.WithCancel(context.Background())
-	g.leavingSince = sync.OnceValue(time.Now)
-	g.standing.now.Store(firstStanding(&cfg))
-	g.loadFewVoters()
-	g.loadAddresses()
-	g.introduce()
-	return g
+func New(cfg Config) *Manager {
+	mgr := &Manager{cfg: cfg, settings: cfg.settings(), peers: tracker.New(cfg.Logger, cfg.ElectionTimeout, cfg.Busy), flush: wait.NewChore(), stir: make(chan struct{}, 1)}
+	mgr.members, mgr.environment, mgr.gate = newMembers(mgr), newEnvironment(&cfg, mgr), &gate{mgr: mgr}
+	mgr.raising.done, mgr.raising.confirm = context.WithCancel(context.Background())
+	mgr.leavingSince = sync.OnceValue(time.Now)
+	mgr.standing.now.Store(firstStanding(&cfg))
+	mgr.loadFewVoters()
+	mgr.loadAddresses()
+	mgr.introduce()
+	return mgr
 }
 
 func (c *Config) settings() place.Settings {
@@ -128,7 +128,7 @@ func (c *Config) settings() place.Settings {
 		List:            c.First,
 		Join:            c.Join,
 		Voters:          c.Voters,
-		Restores:        c.Revival != nil,
+		Restores:        c.AutoRestore != nil,
 		Archived:        c.archived(),
 		ElectionTimeout: c.ElectionTimeout,
 		ReplaceAfter:    c.replaceAfter(),
@@ -142,70 +142,72 @@ func (c *Config) settings() place.Settings {
 }
 
 // archived reports whether the member has an archive.
-func (c *Config) archived() bool { return c.Revival != nil || c.MayFound != nil }
+func (c *Config) archived() bool { return c.AutoRestore != nil || c.MayFound != nil }
 
-func (g *Group) takes(n timeouts.Multiple) time.Duration { return n.Of(g.cfg.ElectionTimeout) }
+func (mgr *Manager) takes(n timeouts.Multiple) time.Duration { return n.Of(mgr.cfg.ElectionTimeout) }
 
 // allows is like takes, for a wait for peers, which is longer in a busy process.
-func (g *Group) allows(n timeouts.Multiple) time.Duration { return g.cfg.Busy.Allow(g.takes(n)) }
+func (mgr *Manager) allows(n timeouts.Multiple) time.Duration {
+	return mgr.cfg.Busy.Allow(mgr.takes(n))
+}
 
-// patience returns how long a peer may take to answer a request.
-func (g *Group) patience() time.Duration { return g.allows(1) }
+// timeout returns how long a peer may take to answer a request.
+func (mgr *Manager) timeout() time.Duration { return mgr.allows(1) }
 
 // Addr returns this member's address. It is "" while the member has yet to find it, and without a network.
-func (g *Group) Addr() string { return g.standing.get().Addr }
+func (mgr *Manager) Addr() string { return mgr.standing.get().Addr }
 
 // isMember reports whether raft's latest configuration lists an ID.
-func (g *Group) isMember(id string) bool {
-	_, in := kv.Membership{Members: g.Members()}.Find(id)
+func (mgr *Manager) isMember(id string) bool {
+	_, in := kv.Membership{Members: mgr.Members()}.Find(id)
 	return in
 }
 
 // addrOf returns the address that a member has reported for itself, or otherwise the one in the table.
-func (g *Group) addrOf(m kv.Member) string {
-	addr, _ := g.reportedAddr(m.ID)
+func (mgr *Manager) addrOf(m kv.Member) string {
+	addr, _ := mgr.reportedAddr(m.ID)
 	return cmp.Or(addr, m.Addr)
 }
 
 // introduce makes the transport send the member's present identity.
-func (g *Group) introduce() {
-	g.cfg.Peers.UpdateIdentity(func(id *transport.Identity) {
-		own, recorded := g.cfg.Dir.Identity, g.cfg.Dir.Identity.Recorded()
-		id.Cluster, id.Lineage = own.Cluster(), g.Lineage()
+func (mgr *Manager) introduce() {
+	mgr.cfg.Peers.UpdateIdentity(func(id *transport.Identity) {
+		own, recorded := mgr.cfg.Dir.Identity, mgr.cfg.Dir.Identity.Recorded()
+		id.Cluster, id.Lineage = own.Cluster(), mgr.Lineage()
 		id.Incarnation, id.Since, id.Starts = recorded.Incarnation, recorded.Since, Starts(recorded.Starts)
-		if g.standing.get().Out != nil {
+		if mgr.standing.get().Out != nil {
 			id.Addr = "" // the others must not take it for the address of the ID's holder
-		} else if g.cfg.Addr != "" {
-			id.Addr = g.Addr()
+		} else if mgr.cfg.Addr != "" {
+			id.Addr = mgr.Addr()
 		}
 	})
 }
 
 // Run starts the group's goroutines.
-func (g *Group) Run() {
-	g.warnIfListedAlone()
-	g.cfg.Go(g.flushMembers)
-	g.cfg.Go(g.finishByItself)
-	if g.cfg.AutoUpgrade {
-		g.cfg.Go(g.upgradeByItself)
+func (mgr *Manager) Run() {
+	mgr.warnIfListedAlone()
+	mgr.cfg.Go(mgr.flushMembers)
+	mgr.cfg.Go(mgr.finishByItself)
+	if mgr.cfg.AutoUpgrade {
+		mgr.cfg.Go(mgr.upgradeByItself)
 	}
-	if g.cfg.Addr != "" {
-		g.cfg.Go((&discovery{g: g}).run)
-		g.cfg.Go((&promoter{g: g, failed: map[string]error{}}).run)
+	if mgr.cfg.Addr != "" {
+		mgr.cfg.Go((&discovery{mgr: mgr}).run)
+		mgr.cfg.Go((&promoter{mgr: mgr, failed: map[string]error{}}).run)
 	}
 }
 
 // Table returns the members according to this member's applied state.
-func (g *Group) Table() (kv.Membership, error) {
+func (mgr *Manager) Table() (kv.Membership, error) {
 	// A leader asks several times per election timeout, and decoding is slow.
-	if known := g.table.Load(); known != nil && known.Index == g.cfg.Dir.State.State().ConfigIndex {
+	if known := mgr.table.Load(); known != nil && known.Index == mgr.cfg.Dir.State.State().ConfigIndex {
 		return kv.Membership{Index: known.Index, Members: slices.Clone(known.Members)}, nil
 	}
-	return g.decodeTable()
+	return mgr.decodeTable()
 }
 
-func (g *Group) decodeTable() (kv.Membership, error) {
-	data, index := g.cfg.Dir.State.Config()
+func (mgr *Manager) decodeTable() (kv.Membership, error) {
+	data, index := mgr.cfg.Dir.State.Config()
 	out := kv.Membership{Index: index}
 	if index == 0 {
 		return out, nil
@@ -216,14 +218,14 @@ func (g *Group) decodeTable() (kv.Membership, error) {
 }
 
 // Configured must be called whenever the configuration has changed. It returns the members.
-func (g *Group) Configured() (kv.Membership, error) {
-	table, err := g.decodeTable()
+func (mgr *Manager) Configured() (kv.Membership, error) {
+	table, err := mgr.decodeTable()
 	if err != nil {
 		return table, err
 	}
-	g.countVoters(table)
-	old := g.table.Swap(&kv.Membership{Index: table.Index, Members: slices.Clone(table.Members)})
-	g.peers.Keep(table.Members, func(id string) bool {
+	mgr.countVoters(table)
+	old := mgr.table.Swap(&kv.Membership{Index: table.Index, Members: slices.Clone(table.Members)})
+	mgr.peers.Keep(table.Members, func(id string) bool {
 		if old == nil {
 			return false
 		}
@@ -235,42 +237,42 @@ func (g *Group) Configured() (kv.Membership, error) {
 }
 
 // Applied is called after each apply.
-func (g *Group) Applied() {
-	g.noteRegistered()
-	if g.addressesObsolete() {
-		g.flush.Ask()
+func (mgr *Manager) Applied() {
+	mgr.noteRegistered()
+	if mgr.addressesObsolete() {
+		mgr.flush.Ask()
 	}
-	if !g.named.Load() && g.hasLineage() && !g.named.Swap(true) {
-		g.introduce()
-		g.flush.Ask()
+	if !mgr.named.Load() && mgr.hasLineage() && !mgr.named.Swap(true) {
+		mgr.introduce()
+		mgr.flush.Ask()
 	}
 }
 
 // Changed is called when the table of members in the state machine has changed.
-func (g *Group) Changed() { g.flush.Ask() }
+func (mgr *Manager) Changed() { mgr.flush.Ask() }
 
 // Flushing reports whether a change of the members has yet to be made durable.
-func (g *Group) Flushing() bool { return g.flush.Pending() }
+func (mgr *Manager) Flushing() bool { return mgr.flush.Pending() }
 
 // Elected discards what is known about the followers' logs, because that is only valid within one
 // term.
-func (g *Group) Elected() { g.peers.Elected() }
+func (mgr *Manager) Elected() { mgr.peers.Elected() }
 
 // Matched records that a follower's log matches the leader's up to index matched. last is the index
 // of the leader's newest entry.
-func (g *Group) Matched(id string, matched, last uint64) { g.peers.Advance(id, matched, last) }
+func (mgr *Manager) Matched(id string, matched, last uint64) { mgr.peers.Advance(id, matched, last) }
 
 // Full records that a follower has refused entries or a snapshot for lack of space.
-func (g *Group) Full(id string) { g.peers.Refuses(id) }
+func (mgr *Manager) Full(id string) { mgr.peers.Refuses(id) }
 
 // Resolve returns the address that a member has reported for itself.
-func (g *Group) Resolve(id string) (addr string, ok bool) { return g.peers.Resolve(id) }
+func (mgr *Manager) Resolve(id string) (addr string, ok bool) { return mgr.peers.Resolve(id) }
 
 // Peer returns what this member knows about another member.
-func (g *Group) Peer(id string) tracker.Peer {
-	x := g.peers.Get(id)
-	if id == g.cfg.ID {
-		x.Release = g.cfg.Release
+func (mgr *Manager) Peer(id string) tracker.Peer {
+	x := mgr.peers.Get(id)
+	if id == mgr.cfg.ID {
+		x.Release = mgr.cfg.Release
 	}
 	return x
 }

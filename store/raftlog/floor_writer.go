@@ -12,7 +12,7 @@ import (
 // cost more syncs, and a longer one would hide the loss of more entries.
 const floorInterval = time.Second
 
-// keeper writes a Guard's floor.
+// floorWriter writes a Guard's floor.
 //
 // Invariants:
 //   - The floor is raised after the log or the stable store has been written, and lowered before
@@ -21,7 +21,7 @@ const floorInterval = time.Second
 //   - Terms never decrease. Index decreases only in lower and whole, and Applied only in whole.
 //   - While the member is below its floor, Index decreases only if a conflict with a leader proves
 //     that the entries after it were never committed.
-type keeper struct {
+type floorWriter struct {
 	floor    *Floor
 	applied  func() uint64
 	deadline time.Duration
@@ -39,8 +39,8 @@ type keeper struct {
 	}
 }
 
-func startKeeper(o GuardOptions, failed *failure) *keeper {
-	k := &keeper{
+func startFloorWriter(o GuardOptions, failed *failure) *floorWriter {
+	k := &floorWriter{
 		floor:    o.Floor,
 		applied:  o.Applied,
 		deadline: o.Deadline,
@@ -59,7 +59,7 @@ func startKeeper(o GuardOptions, failed *failure) *keeper {
 }
 
 // run writes the indexes after they have changed, but at most once per floorInterval.
-func (k *keeper) run() {
+func (k *floorWriter) run() {
 	defer close(k.ended)
 	for k.wait(k.changed, nil) {
 		timer := time.NewTimer(floorInterval)
@@ -80,7 +80,7 @@ func (k *keeper) run() {
 }
 
 // wait waits for either channel. It returns false if the keeper has been closed or has failed.
-func (k *keeper) wait(changed <-chan struct{}, due <-chan time.Time) bool {
+func (k *floorWriter) wait(changed <-chan struct{}, due <-chan time.Time) bool {
 	select {
 	case <-changed:
 		return true
@@ -95,7 +95,7 @@ func (k *keeper) wait(changed <-chan struct{}, due <-chan time.Time) bool {
 
 // stored records last as the new end of the log. It runs after every StoreLogs, so it must be
 // cheap.
-func (k *keeper) stored(last *raft.Log) {
+func (k *floorWriter) stored(last *raft.Log) {
 	k.mu.Lock()
 	k.mu.end.Index, k.mu.end.Term = last.Index, last.Term
 	k.mu.Unlock()
@@ -106,7 +106,7 @@ func (k *keeper) stored(last *raft.Log) {
 }
 
 // write changes the floor and returns once the change is on stable storage.
-func (k *keeper) write(change func(s FloorState) FloorState) error {
+func (k *floorWriter) write(change func(s FloorState) FloorState) error {
 	return k.worker.do("floor", k.deadline, func() error {
 		old := k.floor.State()
 		if s := change(old); s != old {
@@ -117,7 +117,7 @@ func (k *keeper) write(change func(s FloorState) FloorState) error {
 }
 
 // advanced returns s with the current indexes. It never lowers them.
-func (k *keeper) advanced(s FloorState) FloorState {
+func (k *floorWriter) advanced(s FloorState) FloorState {
 	applied := k.applied()
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -134,7 +134,7 @@ func (k *keeper) advanced(s FloorState) FloorState {
 // lower is called before the entries after (index, term) are deleted from the log. reset is true if
 // the log is being emptied because a snapshot was installed, which proves nothing about entries
 // that were lost earlier.
-func (k *keeper) lower(index, term uint64, reset bool) error {
+func (k *floorWriter) lower(index, term uint64, reset bool) error {
 	k.mu.Lock()
 	k.mu.end.Index, k.mu.end.Term = index, term
 	if reset {
@@ -150,7 +150,7 @@ func (k *keeper) lower(index, term uint64, reset bool) error {
 	})
 }
 
-func (k *keeper) term(term uint64) error {
+func (k *floorWriter) term(term uint64) error {
 	return k.write(func(s FloorState) FloorState {
 		s.Term = max(s.Term, term)
 		return k.advanced(s)
@@ -159,7 +159,7 @@ func (k *keeper) term(term uint64) error {
 
 // vote is called once raft has stored both parts of its vote. Until then, the member has not
 // promised anything.
-func (k *keeper) vote(term uint64, candidate []byte) error {
+func (k *floorWriter) vote(term uint64, candidate []byte) error {
 	return k.write(func(s FloorState) FloorState {
 		if term >= s.VoteTerm {
 			s.VoteTerm, s.Candidate = term, cutCandidate(string(candidate))
@@ -169,7 +169,7 @@ func (k *keeper) vote(term uint64, candidate []byte) error {
 }
 
 // whole makes the floor follow the log again, beginning with the current indexes.
-func (k *keeper) whole() error {
+func (k *floorWriter) whole() error {
 	return k.write(func(s FloorState) FloorState {
 		s.Applied = k.applied()
 		k.mu.Lock()
@@ -182,7 +182,7 @@ func (k *keeper) whole() error {
 
 // close writes the indexes one last time, unless there was a fatal error. It then closes the floor.
 // If a write is hanging, that happens in the background.
-func (k *keeper) close() error {
+func (k *floorWriter) close() error {
 	close(k.quit)
 	<-k.ended
 	var err error

@@ -97,8 +97,8 @@ type FSM interface {
 // ErrReplaced is the result of FSM.Exclusively if the generation has ended.
 var ErrReplaced = errors.New("the state has been replaced in the meantime")
 
-// Keeper watches over the integrity of one member.
-type Keeper struct {
+// Checker watches over the integrity of one member.
+type Checker struct {
 	cfg   Config
 	tasks sync.WaitGroup // the goroutines that Run waits for
 
@@ -115,70 +115,70 @@ type Keeper struct {
 
 // New returns a Keeper. It answers other members at once, but does nothing by itself until Run is
 // called.
-func New(cfg Config) *Keeper {
-	k := &Keeper{cfg: cfg, wake: make(chan struct{}, 1), sending: wait.NewLock()}
-	k.compares = newComparer(&k.cfg, &transfer.Rate{PerSecond: scrubBytesPerSecond}, k.wake)
-	k.scrubs = newScrubber(&k.cfg, &transfer.Rate{PerSecond: scrubBytesPerSecond, Demand: cfg.Demand}, k.compares, k.wake)
-	return k
+func New(cfg Config) *Checker {
+	chk := &Checker{cfg: cfg, wake: make(chan struct{}, 1), sending: wait.NewLock()}
+	chk.compares = newComparer(&chk.cfg, &transfer.Rate{PerSecond: scrubBytesPerSecond}, chk.wake)
+	chk.scrubs = newScrubber(&chk.cfg, &transfer.Rate{PerSecond: scrubBytesPerSecond, Demand: cfg.Demand}, chk.compares, chk.wake)
+	return chk
 }
 
 // Run works until ctx is done. It returns an error if the member must stop, and the caller must
 // then cancel ctx. Call Wait afterwards.
-func (k *Keeper) Run(ctx context.Context) error {
-	k.tasks.Go(func() { k.scrubs.run(ctx) })
-	k.tasks.Go(func() { k.compares.run(ctx, &k.tasks) })
-	k.tasks.Go(func() {
+func (chk *Checker) Run(ctx context.Context) error {
+	chk.tasks.Go(func() { chk.scrubs.run(ctx) })
+	chk.tasks.Go(func() { chk.compares.run(ctx, &chk.tasks) })
+	chk.tasks.Go(func() {
 		for {
 			select {
 			case <-ctx.Done():
 				return
-			case <-k.cfg.Dir.Damaged():
-				k.cfg.FSM.Degraded()
-				wait.Wake(k.wake)
+			case <-chk.cfg.Dir.Damaged():
+				chk.cfg.FSM.Degraded()
+				wait.Wake(chk.wake)
 			}
 		}
 	})
-	return k.repair(ctx)
+	return chk.repair(ctx)
 }
 
 // Wait waits for the goroutines that Run has started.
-func (k *Keeper) Wait() { k.tasks.Wait() }
+func (chk *Checker) Wait() { chk.tasks.Wait() }
 
 // Scrub returns the result of a scrub that begins after the call, and of the erasure that follows if
 // it passes. If ctx is done first, Scrub returns its cause, and a scrub that has begun goes on.
-func (k *Keeper) Scrub(ctx context.Context) error { return k.scrubs.now(ctx) }
+func (chk *Checker) Scrub(ctx context.Context) error { return chk.scrubs.now(ctx) }
 
 // Accept ends an open dispute in favour of the members that answer. It compares their data first,
 // and returns kv.ErrCorrupt if they differ.
-func (k *Keeper) Accept(ctx context.Context) error { return k.compares.accept(ctx) }
+func (chk *Checker) Accept(ctx context.Context) error { return chk.compares.accept(ctx) }
 
 // Tried reports whether a new replica need not wait for a comparison of its state any longer. See
 // condition.Trial. While it is called and returns false, the comparison does not wait for members
 // that are down. It never blocks.
-func (k *Keeper) Tried() bool { return k.compares.tried() }
+func (chk *Checker) Tried() bool { return chk.compares.tried() }
 
 // ScrubStatus never waits for the disk or the network, and neither do the other two.
-func (k *Keeper) ScrubStatus() ScrubStatus { return k.scrubs.report() }
+func (chk *Checker) ScrubStatus() ScrubStatus { return chk.scrubs.report() }
 
 // ComparisonStatus returns what the comparisons have found.
-func (k *Keeper) ComparisonStatus() ComparisonStatus { return k.compares.report() }
+func (chk *Checker) ComparisonStatus() ComparisonStatus { return chk.compares.report() }
 
 // condition returns what this member reports about itself.
-func (k *Keeper) condition() condition.Condition {
-	c := condition.Condition{Sources: k.cfg.Dir.Sources(), Dispute: k.compares.dispute(), Recorded: k.cfg.Dir.Dispute(), Fetching: k.fetching.Load()}
-	c.Grade, c.Why = k.cfg.Dir.Grade()
-	c.Comparing = k.compares.comparing()
+func (chk *Checker) condition() condition.Condition {
+	c := condition.Condition{Sources: chk.cfg.Dir.Sources(), Dispute: chk.compares.dispute(), Recorded: chk.cfg.Dir.Dispute(), Fetching: chk.fetching.Load()}
+	c.Grade, c.Why = chk.cfg.Dir.Grade()
+	c.Comparing = chk.compares.comparing()
 	return c
 }
 
 // Serve answers another member's request for a hash, or only for this member's condition.
-func (k *Keeper) Serve(ctx context.Context, from string, req *peerpb.CompareRequest) *peerpb.CompareResponse {
+func (chk *Checker) Serve(ctx context.Context, from string, req *peerpb.CompareRequest) *peerpb.CompareResponse {
 	if req.GetSubject() == peerpb.Subject_SUBJECT_RECEIVED {
-		k.cfg.Dir.Expect(from, req.GetSources())
+		chk.cfg.Dir.Expect(from, req.GetSources())
 	}
-	before := k.cfg.Dir.Sources() // the hash may be that of a state that has just been replaced
-	resp := k.compares.serve(ctx, req)
-	c := k.condition()
+	before := chk.cfg.Dir.Sources() // the hash may be that of a state that has just been replaced
+	resp := chk.compares.serve(ctx, req)
+	c := chk.condition()
 	if len(resp.GetHash()) > 0 && !slices.Equal(before, c.Sources) {
 		c.Sources = slices.Concat(before, c.Sources)
 	}

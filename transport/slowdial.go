@@ -13,8 +13,8 @@ import (
 // longer, no such attempt can succeed. So once one has run out of time, the lane also gets a
 // patient connection, and uses whichever is ready first.
 const (
-	connectTimeout        = 2 * time.Second
-	patientConnectTimeout = time.Minute
+	connectTimeout     = 2 * time.Second
+	slowConnectTimeout = time.Minute
 )
 
 // dialer returns the function with which c dials.
@@ -24,7 +24,7 @@ func (p *peer) dialer(l lane, c *conn) func(context.Context, string) (net.Conn, 
 			if deadline, ok := attempt.Deadline(); ok && !time.Now().Before(deadline) {
 				p.mu.Lock()
 				defer p.mu.Unlock()
-				p.bePatientLocked(l, c)
+				p.dialSlowlyLocked(l, c)
 			}
 		})
 		began := time.Now()
@@ -34,35 +34,35 @@ func (p *peer) dialer(l lane, c *conn) func(context.Context, string) (net.Conn, 
 	}
 }
 
-// bePatientLocked is called when c has run out of time. If c is the lane's connection and is not
+// dialSlowlyLocked is called when c has run out of time. If c is the lane's connection and is not
 // ready, it starts the lane's patient one.
-func (p *peer) bePatientLocked(l lane, c *conn) {
+func (p *peer) dialSlowlyLocked(l lane, c *conn) {
 	if p.mu.conns[l] != c || c.GetState() == connectivity.Ready {
 		return
 	}
-	if p.mu.patient[l] == nil {
-		patient, err := p.dialLocked(l, patientConnectTimeout)
+	if p.mu.slow[l] == nil {
+		slow, err := p.dialLocked(l, slowConnectTimeout)
 		if err != nil {
 			return // the lane's next connection reports it
 		}
-		p.mu.patient[l] = patient
+		p.mu.slow[l] = slow
 	}
-	p.mu.patient[l].Connect()
+	p.mu.slow[l].Connect()
 }
 
 // firstReadyLocked returns the lane's connection or its patient one, if either is ready. The lane
 // keeps only that one. The caller must close idle unless it is nil.
 func (p *peer) firstReadyLocked(l lane) (ready, idle *conn) {
-	c, patient := p.mu.conns[l], p.mu.patient[l]
+	c, slow := p.mu.conns[l], p.mu.slow[l]
 	switch {
 	case c != nil && c.GetState() == connectivity.Ready:
-		p.mu.patient[l] = nil
-		return c, patient
-	case patient.GetState() != connectivity.Ready:
+		p.mu.slow[l] = nil
+		return c, slow
+	case slow.GetState() != connectivity.Ready:
 		return nil, nil
 	case c != nil:
 		idle = p.retireLocked(c)
 	}
-	p.mu.conns[l], p.mu.patient[l] = patient, nil
-	return patient, idle
+	p.mu.conns[l], p.mu.slow[l] = slow, nil
+	return slow, idle
 }
