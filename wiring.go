@@ -258,14 +258,14 @@ func (db *DB) newMembers() *membership.Manager {
 		RequestTimeout:  db.cfg.RequestTimeout,
 
 		// These decide how this member finds its cluster.
-		First:       db.cfg.InitialCluster,
-		Join:        db.cfg.Join,
-		Wait:        db.cfg.waits(),
-		Names:       db.names(),
-		FindAddr:    peerlist.IsUnknown(db.cfg.Addr),
-		AutoRestore: db.newAutoRestore(),
-		MayFound:    db.cfg.mayFound(),
-		Unproven:    db.archiveRefusal,
+		First:        db.cfg.InitialCluster,
+		Join:         db.cfg.Join,
+		Wait:         db.cfg.waits(),
+		Names:        db.names(),
+		FindAddr:     peerlist.IsUnknown(db.cfg.Addr),
+		AutoRestore:  db.newAutoRestore(),
+		MayBootstrap: db.cfg.mayBootstrap(),
+		Unproven:     db.archiveRefusal,
 
 		// These decide how the cluster changes.
 		StaysAlone:   db.cfg.staysAlone(),
@@ -281,8 +281,8 @@ func (db *DB) newMembers() *membership.Manager {
 		Peers: db.trans,
 		Node:  db.node,
 
-		Reopen: func() { db.session.Reopen() },
-		Tried:  func() bool { return db.checker.Tried() },
+		Reopen:         func() { db.session.Reopen() },
+		FirstCheckDone: func() bool { return db.checker.FirstCheckDone() },
 
 		Audit:   db.audit,
 		Busy:    db.busy,

@@ -16,7 +16,7 @@ import (
 //
 // The context does not end if the worker could get no lease, as on a full store.
 func (q Queue[T]) Abort(ctx context.Context, id string) error {
-	return q.change(ctx, id, notDead, func(job found) ([]kv.Txn, error) {
+	return q.change(ctx, id, notDead, func(job lookupResult) ([]kv.Txn, error) {
 		choices := job.deletions()
 		if job.worker == "" {
 			return choices, nil

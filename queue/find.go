@@ -31,7 +31,7 @@ import (
 //
 // For a job that waits behind others in its group, it searches only that group.
 func (q Queue[T]) Job(ctx context.Context, id string) (State, Info[T], error) {
-	var job found
+	var job lookupResult
 	var info Info[T]
 	err := despiteCompaction(func() (err error) {
 		job, err = q.find(ctx, id, anyState)
@@ -49,8 +49,8 @@ func (q Queue[T]) Job(ctx context.Context, id string) (State, Info[T], error) {
 	return job.state, info, nil
 }
 
-// found is the result of a lookup.
-type found struct {
+// lookupResult is the result of a lookup.
+type lookupResult struct {
 	position
 	state  State
 	readAt kv.Revision
@@ -78,27 +78,27 @@ func despiteCompaction(lookup func() error) (err error) {
 }
 
 // find returns kv.ErrNotFound if no job within the scope has this ID.
-func (q Queue[T]) find(ctx context.Context, id string, within scope) (found, error) {
+func (q Queue[T]) find(ctx context.Context, id string, within scope) (lookupResult, error) {
 	if err := q.validate(); err != nil {
-		return found{}, err
+		return lookupResult{}, err
 	}
 	l := lookup{keys: q.keys(), id: id}
 	item, err := l.run(ctx)
 	switch {
 	case err != nil:
-		return found{}, err
+		return lookupResult{}, err
 	case item.Key == "" && l.refused != nil && within != onlyWaiting:
-		return found{}, l.refused
+		return lookupResult{}, l.refused
 	case item.Key == "", within != anyState && strings.HasPrefix(item.Key, deadKeys):
-		return found{}, notDone(kv.ErrNotFound)
+		return lookupResult{}, notDone(kv.ErrNotFound)
 	}
 	p, err := q.parse(item)
 	if err != nil {
-		return found{}, err
+		return lookupResult{}, err
 	}
-	job := found{position: p, state: p.state(), readAt: l.rev, hinted: l.hinted}
+	job := lookupResult{position: p, state: p.state(), readAt: l.rev, hinted: l.hinted}
 	if within == onlyWaiting && job.state == Running {
-		return found{}, notDone(fmt.Errorf("%w: job %s is running, and only Abort stops it", kv.ErrNotFound, id))
+		return lookupResult{}, notDone(fmt.Errorf("%w: job %s is running, and only Abort stops it", kv.ErrNotFound, id))
 	}
 	return job, nil
 }

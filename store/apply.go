@@ -23,9 +23,9 @@ import (
 type EntryKind uint8
 
 const (
-	Command       EntryKind = iota // Data is a command envelope
-	Configuration                  // Data is a configuration, which the store does not decode
-	founding                       // like Configuration, but for a new cluster (see Found); never appears in a log
+	Command        EntryKind = iota // Data is a command envelope
+	Configuration                   // Data is a configuration, which the store does not decode
+	bootstrapEntry                  // like Configuration, but for a new cluster (see Found); never appears in a log
 )
 
 // Entry is a committed log entry. Data must not change until Apply returns.
@@ -298,12 +298,12 @@ func (a *applier) entry(e *Entry) (Result, error) {
 	a.at, a.entered, a.uses, a.ranged, a.done = e.Index, a.st.Revision, 0, 0, work{}
 	var err error
 	switch e.Kind {
-	case Configuration, founding:
+	case Configuration, bootstrapEntry:
 		a.config = append([]byte{}, e.Data...)
 		a.st.ConfigIndex = e.Index
 		a.scratch = append(a.scratch, e.Data...)
-		if e.Kind == founding {
-			err = a.found(e)
+		if e.Kind == bootstrapEntry {
+			err = a.bootstrap(e)
 		} else {
 			err = a.configure(e.Index, e.Refs)
 		}

@@ -26,18 +26,18 @@ func (s *Store) GetCached(key string, rev kv.Revision, maxValue int) (item kv.It
 }
 
 // ScanCached is like Scan. It copies no value above maxValue bytes.
-func (s *Store) ScanCached(r kv.Range, p Page, maxValue int) (_ index.Found, ok bool) {
+func (s *Store) ScanCached(r kv.Range, p Page, maxValue int) (_ index.CachedPage, ok bool) {
 	e, err := s.engine()
 	if err != nil {
-		return index.Found{}, false
+		return index.CachedPage{}, false
 	}
 	return e.scanCached(r, p, maxValue)
 }
 
 // scanCached trusts no range of a damaged state. Scrub drops them before it clears the damage.
-func (e *database) scanCached(r kv.Range, p Page, maxValue int) (_ index.Found, ok bool) {
+func (e *database) scanCached(r kv.Range, p Page, maxValue int) (_ index.CachedPage, ok bool) {
 	if e.damage.Load() != nil || e.refusal.Load() != nil || e.HasFailed() {
-		return index.Found{}, false
+		return index.CachedPage{}, false
 	}
 	return e.index.ScanCached(r, index.Page(p), maxValue)
 }
@@ -55,13 +55,13 @@ func (v *View) GetCached(key string) (item kv.Item, ok bool, err error) {
 }
 
 // ScanCached is like Scan.
-func (v *View) ScanCached(r kv.Range, p Page) (_ index.Found, ok bool) {
+func (v *View) ScanCached(r kv.Range, p Page) (_ index.CachedPage, ok bool) {
 	if !v.mu.TryLock() {
-		return index.Found{}, false
+		return index.CachedPage{}, false
 	}
 	defer v.mu.Unlock()
 	if v.e == nil {
-		return index.Found{}, false
+		return index.CachedPage{}, false
 	}
 	p.Revision = v.rev
 	return v.e.scanCached(r, p, math.MaxInt)

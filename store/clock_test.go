@@ -87,12 +87,12 @@ func TestRunningTime(t *testing.T) {
 // TestFirstRevision checks that only the first command after a founding raises the revision, and
 // only from format 4 on.
 func TestFirstRevision(t *testing.T) {
-	const founded, first = 1 + command.FoundingGap, 5 * command.FoundingGap
-	for format, want := range map[kv.Format]kv.Revision{command.Format3: founded, command.Format4: first} {
+	const bootstrapped, first = 1 + command.BootstrapGap, 5 * command.BootstrapGap
+	for format, want := range map[kv.Format]kv.Revision{command.Format3: bootstrapped, command.Format4: first} {
 		o := Options{FS: disk.NewMem()}
 		l := logOfFormat(t, o, format)
 		l.stamped(1, command.Envelope{FirstRevision: first}, nil)
-		if err := l.s.Found(nil, nil); err != nil {
+		if err := l.s.Bootstrap(nil, nil); err != nil {
 			t.Fatal(err)
 		}
 		if err := l.s.Close(); err != nil {

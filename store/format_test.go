@@ -99,7 +99,7 @@ func TestRemovedIDs(t *testing.T) {
 	want("c", true)
 	l.configure("a", "c")
 	want("c", false)
-	if err := l.s.Found([]byte("c"), []Ref{{ID: "a", Voter: true}}); err != nil {
+	if err := l.s.Bootstrap([]byte("c"), []Ref{{ID: "a", Voter: true}}); err != nil {
 		t.Fatal(err)
 	}
 	want("d", true)

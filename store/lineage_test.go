@@ -36,7 +36,7 @@ func TestLineageLastsUntilFounding(t *testing.T) {
 	if got := s.State().Lineage(); got != testLineage {
 		t.Fatalf("lineage after reopening = %x, want %x", got, testLineage)
 	}
-	if err := s.Found([]byte("c"), []Ref{{"a", true}}); err != nil {
+	if err := s.Bootstrap([]byte("c"), []Ref{{"a", true}}); err != nil {
 		t.Fatal(err)
 	}
 	if mark, err := s.Landmark(); s.State().Lineage() != [16]byte{} || s.State().Format() != command.Format3 || mark != nil || err != nil {

@@ -125,7 +125,7 @@ func Stopped(dir string, o Options) (*Checkpoint, error) {
 	return c, nil
 }
 
-// Found turns the state into that of a new cluster with the given configuration and members.
+// Bootstrap turns the state into that of a new cluster with the given configuration and members.
 // Founding counts as the entry after the last one applied, in a new term. It ends all sessions but
 // keeps all leases. It clears the lineage. The revision rises by a trillion and all history is compacted, so that clients
 // of the old cluster receive ErrCompacted instead of wrong data. From format 4 on, the first command
@@ -133,12 +133,12 @@ func Stopped(dir string, o Options) (*Checkpoint, error) {
 //
 // Members whose states were equal before still have equal states afterwards. Found is durable when
 // it returns.
-func (s *Store) Found(config []byte, members []Ref) error {
-	if err := checkFounding(s.State()); err != nil {
+func (s *Store) Bootstrap(config []byte, members []Ref) error {
+	if err := checkBootstrap(s.State()); err != nil {
 		return err
 	}
 	err := s.change(func(a *applier, _ *database) error {
-		_, err := a.entry(&Entry{Index: a.st.Index + 1, Term: a.st.Term + 1, Kind: founding, Data: config, Refs: members})
+		_, err := a.entry(&Entry{Index: a.st.Index + 1, Term: a.st.Term + 1, Kind: bootstrapEntry, Data: config, Refs: members})
 		return err
 	})
 	if err == nil {
@@ -147,21 +147,21 @@ func (s *Store) Found(config []byte, members []Ref) error {
 	return err
 }
 
-// checkFounding returns an error if no cluster can be founded with a state.
-func checkFounding(st State) error {
-	if rev := st.Revision; rev > math.MaxInt64-2*command.FoundingGap {
+// checkBootstrap returns an error if no cluster can be founded with a state.
+func checkBootstrap(st State) error {
+	if rev := st.Revision; rev > math.MaxInt64-2*command.BootstrapGap {
 		return fmt.Errorf("%w: cannot start a new cluster from revision %d: it is too high", kv.ErrInvalidArgument, rev)
 	}
 	return nil
 }
 
-// found applies a founding entry.
-func (a *applier) found(e *Entry) error {
+// bootstrap applies a founding entry.
+func (a *applier) bootstrap(e *Entry) error {
 	clear(a.members)
 	if err := errors.Join(a.dropOldRules(), a.dropSessions(), a.dropSpace(row.SpaceMember), a.dropLineage()); err != nil {
 		return err
 	}
-	a.st.Revision += command.FoundingGap
+	a.st.Revision += command.BootstrapGap
 	a.st.Compacted = a.st.Revision
 	a.st.Clock.Restored = a.st.Format() >= command.Format4
 	return a.configure(e.Index, e.Refs)

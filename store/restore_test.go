@@ -44,7 +44,7 @@ func TestFound(t *testing.T) {
 			t.Fatalf("Restore: %+v, %v", info, err)
 		}
 		defer s.Close()
-		if err := s.Found([]byte("config"), []Ref{{"x", true}}); err != nil {
+		if err := s.Bootstrap([]byte("config"), []Ref{{"x", true}}); err != nil {
 			t.Fatal(err)
 		}
 		st := s.State()

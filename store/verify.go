@@ -40,7 +40,7 @@ func VerifyStream(r io.Reader) (_ StreamInfo, err error) {
 		err = h.verifyFiles(body.FS(), streamfs.Dir)
 	}
 	if err == nil {
-		err = checkFounding(h.State)
+		err = checkBootstrap(h.State)
 	}
 	return h.StreamInfo, err
 }

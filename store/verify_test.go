@@ -95,7 +95,7 @@ func wantRefused(t *testing.T, what string, u *unpacked, want error) {
 	}
 	s, _, err := Restore("state", Options{FS: vfs.NewMem()}, bytes.NewReader(b))
 	if err == nil {
-		err = errors.Join(s.Found([]byte("c"), nil), s.Close())
+		err = errors.Join(s.Bootstrap([]byte("c"), nil), s.Close())
 	}
 	if !errors.Is(err, want) {
 		t.Errorf("%s: Restore returned %v, want %v", what, err, want)

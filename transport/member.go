@@ -95,16 +95,16 @@ type Node interface {
 type Disks interface {
 	// OverQuota is sent with the leader's answers, and their receiver passes it to Hear.
 	OverQuota() bool
-	Hear(overQuota bool)
-	// DiskFull is sent with each request. If it is true, the leader calls HearDiskFull.
+	SetOverQuota(overQuota bool)
+	// DiskFull is sent with each request. If it is true, the leader calls RecordDiskFull.
 	DiskFull() bool
-	HearDiskFull(id string)
-	// OwnRoom is sent with each request, and the leader passes it to HearOwnRoom.
-	OwnRoom() uint64
-	HearOwnRoom(id string, bytes uint64)
-	// MinFree is sent with the leader's answers, and their receiver passes it to HearLeastRoom.
-	MinFree() uint64
-	HearLeastRoom(bytes uint64)
+	RecordDiskFull(id string)
+	// FreeBytes is sent with each request, and the leader passes it to RecordFreeBytes.
+	FreeBytes() uint64
+	RecordFreeBytes(id string, bytes uint64)
+	// MinFreeBytes is sent with the leader's answers, and their receiver passes it to SetMinFreeBytes.
+	MinFreeBytes() uint64
+	SetMinFreeBytes(bytes uint64)
 }
 
 // Checker compares the states of members, and sends its own for a repair.

@@ -3,29 +3,29 @@ package transport
 // setup describes a transport and its fake member. By default, that member is like unattached's.
 type setup struct {
 	Config
-	Handler    Handler
-	Resolve    func(id string) (string, bool)
-	CheckPeer  func(Identity) error
-	CheckVote  func(lastLogIndex uint64) error
-	Term       func() (uint64, bool)
-	Voter      func() string
-	OverQuota  func() bool
-	HearQuota  func(bool)
-	Overloaded func() bool
+	Handler      Handler
+	Resolve      func(id string) (string, bool)
+	CheckPeer    func(Identity) error
+	CheckVote    func(lastLogIndex uint64) error
+	Term         func() (uint64, bool)
+	Voter        func() string
+	OverQuota    func() bool
+	SetOverQuota func(bool)
+	Overloaded   func() bool
 }
 
 func newSetup(cfg Config) setup {
 	var plain plainRaft
 	return setup{
-		Config:     cfg,
-		Resolve:    plain.Resolve,
-		CheckPeer:  plain.CheckPeer,
-		CheckVote:  plain.CheckVote,
-		Term:       plain.Term,
-		Voter:      plain.Voter,
-		OverQuota:  plain.OverQuota,
-		HearQuota:  plain.Hear,
-		Overloaded: unattached().Overloaded,
+		Config:       cfg,
+		Resolve:      plain.Resolve,
+		CheckPeer:    plain.CheckPeer,
+		CheckVote:    plain.CheckVote,
+		Term:         plain.Term,
+		Voter:        plain.Voter,
+		OverQuota:    plain.OverQuota,
+		SetOverQuota: plain.SetOverQuota,
+		Overloaded:   unattached().Overloaded,
 	}
 }
 
@@ -59,4 +59,4 @@ func (m fakeMember) CheckVote(last uint64) error      { return m.s.CheckVote(las
 func (m fakeMember) Term() (uint64, bool)             { return m.s.Term() }
 func (m fakeMember) Voter() string                    { return m.s.Voter() }
 func (m fakeMember) OverQuota() bool                  { return m.s.OverQuota() }
-func (m fakeMember) Hear(over bool)                   { m.s.HearQuota(over) }
+func (m fakeMember) SetOverQuota(over bool)           { m.s.SetOverQuota(over) }

@@ -13,7 +13,7 @@ func TestQuotaReportIsSent(t *testing.T) {
 	n := memnet.New()
 	var over, heard atomic.Bool
 	var times atomic.Int64
-	a := start(t, n, "a", func(c *setup) { c.HearQuota = func(v bool) { heard.Store(v); times.Add(1) } })
+	a := start(t, n, "a", func(c *setup) { c.SetOverQuota = func(v bool) { heard.Store(v); times.Add(1) } })
 	start(t, n, "b", withHandler, func(c *setup) { c.OverQuota = over.Load })
 	calls := []func() error{
 		func() error { _, _, err := a.ReadIndex(t.Context(), "b", "b:1", 0); return err },

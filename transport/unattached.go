@@ -35,11 +35,11 @@ func (plainRaft) CheckCandidate(string) error { return nil }
 
 func (plainRaft) CastVote(context.Context, string, *raft.RequestVoteRequest) bool { return true }
 
-func (plainRaft) OverQuota() bool            { return false }
-func (plainRaft) Hear(bool)                  {}
-func (plainRaft) DiskFull() bool             { return false }
-func (plainRaft) HearDiskFull(string)        {}
-func (plainRaft) OwnRoom() uint64            { return 0 }
-func (plainRaft) HearOwnRoom(string, uint64) {}
-func (plainRaft) MinFree() uint64            { return 0 }
-func (plainRaft) HearLeastRoom(uint64)       {}
+func (plainRaft) OverQuota() bool                { return false }
+func (plainRaft) SetOverQuota(bool)              {}
+func (plainRaft) DiskFull() bool                 { return false }
+func (plainRaft) RecordDiskFull(string)          {}
+func (plainRaft) FreeBytes() uint64              { return 0 }
+func (plainRaft) RecordFreeBytes(string, uint64) {}
+func (plainRaft) MinFreeBytes() uint64           { return 0 }
+func (plainRaft) SetMinFreeBytes(uint64)         {}

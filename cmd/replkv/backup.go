@@ -175,7 +175,7 @@ outage gives the data with which it was restored.
 		if err != nil {
 			return err
 		}
-		return a.showFounded(cfg, got)
+		return a.showBootstrapped(cfg, got)
 	}
 	return cmd
 }
@@ -200,8 +200,8 @@ func (r restored) cluster() string {
 	return hex.EncodeToString(r.Cluster[:])
 }
 
-// showFounded prints information about a directory that was created by restore or recover.
-func (a *app) showFounded(cfg replkv.Config, got restored) error {
+// showBootstrapped prints information about a directory that was created by restore or recover.
+func (a *app) showBootstrapped(cfg replkv.Config, got restored) error {
 	if a.json && got.point != nil {
 		return a.printJSON(struct {
 			Name string `json:"name"`

@@ -78,7 +78,7 @@ func TestSuggestedCommands(t *testing.T) {
 		check(add, nil, "n", text)
 
 		var out bytes.Buffer
-		if err := (&app{out: &out}).showFounded(replkv.Config{ID: "-n", Addr: "127.0.0.1:1", Dir: text, ClusterToken: text, InsecurePeers: true}, restored{}); err != nil {
+		if err := (&app{out: &out}).showBootstrapped(replkv.Config{ID: "-n", Addr: "127.0.0.1:1", Dir: text, ClusterToken: text, InsecurePeers: true}, restored{}); err != nil {
 			t.Fatal(err)
 		}
 		_, serve, _ := strings.Cut(strings.TrimSpace(out.String()), "\nnext: ")

@@ -199,7 +199,7 @@ nothing in the archive, and needs no key.
 		if err != nil {
 			return err
 		}
-		return a.showFounded(cfg, restored{BackupInfo: info, etcd: isOfEtcd(best.Dir)})
+		return a.showBootstrapped(cfg, restored{BackupInfo: info, etcd: isOfEtcd(best.Dir)})
 	}
 	return cmd
 }

@@ -39,10 +39,10 @@ const (
 )
 
 const (
-	// FoundingGap is how far a founding raises the revision. The old cluster may have carried on
+	// BootstrapGap is how far a founding raises the revision. The old cluster may have carried on
 	// after its backup, and its clients may remember revisions from that time. At a million
 	// revisions per second, it would need twelve days to cross the gap.
-	FoundingGap = 1_000_000_000_000
+	BootstrapGap = 1_000_000_000_000
 	// MaxFirstRevision limits the effect of Envelope.FirstRevision, so that revisions cannot
 	// overflow.
 	MaxFirstRevision = 1 << 62

@@ -232,7 +232,7 @@ func TestRestoreFromDifferentBackups(t *testing.T) {
 		c.sets(0, "more", 1, 10)
 		second, _ := c.backup(0)
 		r := restored(t, 2, first)
-		r.in.Founded = 3
+		r.in.Bootstrapped = 3
 		i := r.in.Add()
 		for j, b := range [][]byte{first, first, second} {
 			r.in.Members[j].FS = disk.NewMem()

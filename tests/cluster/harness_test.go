@@ -62,14 +62,14 @@ func (c *Cluster) asInReadme(i int, cfg *replkv.Config) {
 		return
 	}
 	var list []replkv.Member
-	for _, m := range c.in.Members[:max(c.in.Founded, i+1)] {
+	for _, m := range c.in.Members[:max(c.in.Bootstrapped, i+1)] {
 		list = append(list, replkv.Member{ID: m.ID, Addr: m.Addr})
 	}
 	cfg.InitialCluster = nil
 	cfg.Join = nil
 	cfg.InsecurePeers = false
 	cfg.Peers = peerlist.Format(list...)
-	cfg.Voters = c.in.Founded
+	cfg.Voters = c.in.Bootstrapped
 	cfg.Secret = clusterSecret
 }
 

@@ -70,7 +70,7 @@ func TestWipedMember(t *testing.T) {
 		c.writes(0, "after")
 
 		// A joining member with the old ID is also refused until the old member is removed.
-		c.in.Founded = 2
+		c.in.Bootstrapped = 2
 		c.in.Members[2].FS = disk.NewMem()
 		c.refuses(2, replkv.ErrStaleIdentity, "remove m2")
 		c.Remove(0, 2)
@@ -215,9 +215,9 @@ func TestOtherCluster(t *testing.T) {
 		// This is what happens if someone lists the running members in InitialCluster instead of Join.
 		i := c.in.Add()
 		c.in.Members[i].Out = true
-		c.in.Founded = 4
+		c.in.Bootstrapped = 4
 		c.refuses(i, replkv.ErrWrongCluster, "join the existing cluster")
-		c.in.Founded = 3
+		c.in.Bootstrapped = 3
 
 		j := c.in.Add()
 		c.in.Members[j].Out = true
@@ -239,7 +239,7 @@ func TestFoundersMeetRunningCluster(t *testing.T) {
 		c.writes(0, "k")
 		i, j := c.in.Add(), c.in.Add()
 		c.in.Members[i].Out, c.in.Members[j].Out = true, true
-		c.in.Founded = 3
+		c.in.Bootstrapped = 3
 		c.Partition([]int{0}, []int{i}, []int{j})
 		c.Restart(i)
 		c.Restart(j)
@@ -261,7 +261,7 @@ func TestRemovedDirectory(t *testing.T) {
 		c.Remove(0, 2)
 		c.refuses(2, replkv.ErrRemoved, "empty directory")
 
-		c.in.Founded = 2
+		c.in.Bootstrapped = 2
 		c.in.Members[2].FS, c.in.Members[2].Out = disk.NewMem(), false
 		c.Restart(2)
 		c.wait("the replacement to be a voter", func() bool { return c.voter(0, 2) })

@@ -15,17 +15,17 @@ import (
 	"github.com/replkv/replkv/replkvtest"
 )
 
-// founder returns the configuration for the only member of a cluster. It neither listens nor dials.
-func founder(dir, addr string) replkv.Config {
+// initialMember returns the configuration for the only member of a cluster. It neither listens nor dials.
+func initialMember(dir, addr string) replkv.Config {
 	return replkv.Config{Dir: dir, ID: "a", Addr: addr, InitialCluster: []replkv.Member{{ID: "a", Addr: addr}}, InsecurePeers: true, ElectionTimeout: 100 * time.Millisecond}
 }
 
-func listeningFounder(t *testing.T) replkv.Config {
+func listeningInitialMember(t *testing.T) replkv.Config {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg := founder(t.TempDir(), l.Addr().String())
+	cfg := initialMember(t.TempDir(), l.Addr().String())
 	cfg.Listener = l
 	return cfg
 }
@@ -50,7 +50,7 @@ func TestNewAddresses(t *testing.T) {
 	if _, err := db.Backup(t.Context(), &backup); err != nil {
 		t.Fatal(err)
 	}
-	first := listeningFounder(t)
+	first := listeningInitialMember(t)
 	openReady(t, first).Close()
 	old := first.Dir
 	for _, addr := range []string{"$(id):1", "a:`id`", "a b:1", "-a:1", "a:1|id", "[fe80::1%$x]:1"} {
@@ -60,10 +60,10 @@ func TestNewAddresses(t *testing.T) {
 			t.Errorf("add %s: %v, %v", addr, add, addVoter)
 		}
 		dir := filepath.Join(t.TempDir(), "new")
-		_, found := replkv.Open(founder(dir, addr))
-		_, restore := replkv.Restore(t.Context(), founder(dir, addr), bytes.NewReader(backup.Bytes()))
-		_, recovered := replkv.Recover(t.Context(), founder(dir, addr), old)
-		_, move := replkv.Open(founder(old, addr))
+		_, found := replkv.Open(initialMember(dir, addr))
+		_, restore := replkv.Restore(t.Context(), initialMember(dir, addr), bytes.NewReader(backup.Bytes()))
+		_, recovered := replkv.Recover(t.Context(), initialMember(dir, addr), old)
+		_, move := replkv.Open(initialMember(old, addr))
 		for way, err := range map[string]error{"found": found, "restore": restore, "recover": recovered, "move": move} {
 			if !errors.Is(err, replkv.ErrInvalidConfig) {
 				t.Fatalf("%s at the invalid address %s returned %v, want ErrInvalidConfig", way, addr, err)
@@ -76,7 +76,7 @@ func TestNewAddresses(t *testing.T) {
 }
 
 func TestJoinWithInvalidAddress(t *testing.T) {
-	first := listeningFounder(t)
+	first := listeningInitialMember(t)
 	openReady(t, first)
 	db, err := replkv.Open(replkv.Config{Dir: t.TempDir(), ID: "b", Addr: "127.0.0.1:$(id)", Join: []string{first.Addr}, InsecurePeers: true})
 	if err == nil { // the refusal may arrive before or after Open returns
@@ -95,7 +95,7 @@ func TestJoinWithInvalidAddress(t *testing.T) {
 // TestExistingAddress checks that a member starts at an address that a new member could not have.
 // The address enters the table while the application has its own Dial, which allows it.
 func TestExistingAddress(t *testing.T) {
-	cfg := founder(t.TempDir(), "/run/store:a")
+	cfg := initialMember(t.TempDir(), "/run/store:a")
 	if _, err := replkv.Open(cfg); !errors.Is(err, replkv.ErrInvalidConfig) {
 		t.Fatalf("a new member: %v", err)
 	}

@@ -21,7 +21,7 @@ func TestProtectionOrNoStart(t *testing.T) {
 		"InsecurePeers with PeerID":    func(c *replkv.Config) { c.PeerID = func(*x509.Certificate) (string, error) { return "a", nil } },
 		"no authorities":               func(c *replkv.Config) { c.InsecurePeers, c.PeerTLS = false, &tls.Config{Certificates: own} },
 	} {
-		cfg := listeningFounder(t)
+		cfg := listeningInitialMember(t)
 		change(&cfg)
 		db, err := replkv.Open(cfg)
 		if err == nil {
@@ -37,7 +37,7 @@ func TestProtectionOrNoStart(t *testing.T) {
 // still have their traffic encrypted.
 func TestEncryptedInsecurePeers(t *testing.T) {
 	ca := testcert.Issue(t, nil, x509.Certificate{})
-	cfg := listeningFounder(t)
+	cfg := listeningInitialMember(t)
 	cfg.PeerTLS = &tls.Config{Certificates: []tls.Certificate{*testcert.Issue(t, ca, x509.Certificate{DNSNames: []string{"a"}})}, RootCAs: testcert.Pool(ca)}
 	db, err := replkv.Open(cfg)
 	if err != nil {

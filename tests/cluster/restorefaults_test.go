@@ -190,17 +190,17 @@ func restoreCluster(t *testing.T, onDisk faultfs.Fault, inBucket func(verb, name
 		c := assemble(t, 3, slow, WithConfig(func(_ int, cfg *replkv.Config) {
 			cfg.Archive = archive.Config{Bucket: b, RestoreEmpty: true}
 		}))
-		var founder *faultfs.FS
+		var initialMember *faultfs.FS
 		c.wrap = func(i int, fs disk.FS) disk.FS {
 			if i != 0 {
 				return fs
 			}
-			founder = faultfs.New(fs)
-			founder.SetFault(onDisk)
-			return founder
+			initialMember = faultfs.New(fs)
+			initialMember.SetFault(onDisk)
+			return initialMember
 		}
 		c.comeBack()
-		founder.SetFault(nil)
+		initialMember.SetFault(nil)
 		b.SetFaults(nil)
 		c.wrap = nil
 		if count, err := c.DB(1).Add(t.Context(), "runs", 1); err != nil || count != 3 {

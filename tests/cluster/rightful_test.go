@@ -46,10 +46,10 @@ func (c *Cluster) replace(i int) {
 	c.t.Helper()
 	c.DB(i).Close()
 	c.in.Members[i].FS, c.in.Members[i].Out, c.in.Members[i].Down = disk.NewMem(), false, true
-	founded := c.in.Founded
-	c.in.Founded = 0
+	bootstrapped := c.in.Bootstrapped
+	c.in.Bootstrapped = 0
 	c.Restart(i)
-	c.in.Founded = founded
+	c.in.Bootstrapped = bootstrapped
 }
 
 // TestDataLossRemembered checks that a member that has lost acknowledged data does not vote, even

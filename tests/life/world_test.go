@@ -43,10 +43,10 @@ func openWorld(t *testing.T, l life, f form) *world {
 	members := l.members
 	w := &world{t: t, ctx: t.Context(), source: rand.NewChaCha8([32]byte{})}
 	w.rand = rand.New(w.source)
-	var founders []replkv.Member
+	var initialMembers []replkv.Member
 	if members > 1 {
 		for i := range members {
-			founders = append(founders, replkv.Member{ID: fmt.Sprintf("m%d", i), Addr: fmt.Sprintf("m%d:1", i)})
+			initialMembers = append(initialMembers, replkv.Member{ID: fmt.Sprintf("m%d", i), Addr: fmt.Sprintf("m%d:1", i)})
 		}
 		// Under the default of this setting, nothing would expire
 		// within a life. The archive reaches its full size in the first fifth.
@@ -58,12 +58,12 @@ func openWorld(t *testing.T, l life, f form) *world {
 	for i := range members {
 		cfg := replkv.Config{Dir: t.TempDir(), HistoryAge: l.history}
 		if members > 1 {
-			m := founders[i]
+			m := initialMembers[i]
 			listener, err := network.Listen(m.Addr)
 			check(t, err)
 			cfg.ID = m.ID
 			cfg.Addr = m.Addr
-			cfg.InitialCluster = founders
+			cfg.InitialCluster = initialMembers
 			cfg.Listener = listener
 			cfg.Dial = network.Dialer(m.ID)
 			cfg.InsecurePeers = true

@@ -68,10 +68,10 @@ const (
 	countPeaks        = "peaks in which every member is late"
 	countLastingPeaks = "lasting peaks without another fault"
 
-	countFoundings = "foundings by replicas"
-	countRejoined  = "outdated directories that joined again"
-	countHandedOn  = "voters made spares"
-	countDropped   = "silent members dropped"
+	countBootstraps = "foundings by replicas"
+	countRejoined   = "outdated directories that joined again"
+	countHandedOn   = "voters made spares"
+	countDropped    = "silent members dropped"
 
 	countQuorumsLost  = "quorums lost in large steps"
 	countRestored     = "clusters that restored themselves"
@@ -88,7 +88,7 @@ var sometimes = []string{
 	workload.CountConflicts, countFlips, countRefused, countHarmless, countFailed, countReplaced, countJoined, countRemoved, countPromoted, workload.CountCompacted,
 	workload.CountLocks, workload.CountSessions, workload.CountExpired, workload.CountKept, countForced, countAgain, countSnapshotAgain, workload.CountDone, countDemoted, countStalls,
 	countSwapped, countCrashInVote, countRaised, countNotRaised, countRolledBack, countOutages, countRotted, countPlanted, countArchiveHangs,
-	countFoundings, countRejoined, countHandedOn, countDropped, countArchiveRivals, countArchiveLosses, countArchiveAlarms, countArchiveTrusted,
+	countBootstraps, countRejoined, countHandedOn, countDropped, countArchiveRivals, countArchiveLosses, countArchiveAlarms, countArchiveTrusted,
 	countGrown, countReplaysCut, rollOutStep.name, drainStep.name, lifecycle.CountLives,
 	countResets, workload.CountTold, workload.CountMirrors, workload.CountJobs,
 }

@@ -214,13 +214,13 @@ func (o *operator) kill() string {
 	return fmt.Sprintf("kills %s, and starts %s", o.c.At(i).ID, o.c.At(o.deploy()).ID)
 }
 
-// loseFounder destroys one replica during the founding, whatever the others have come to.
-func (o *operator) loseFounder() string {
+// loseInitialMember destroys one replica during the founding, whatever the others have come to.
+func (o *operator) loseInitialMember() string {
 	i, ok := o.victim()
-	if !ok || o.lostFounder {
+	if !ok || o.lostInitialMember {
 		return ""
 	}
-	o.lostFounder = true
+	o.lostInitialMember = true
 	o.c.Crash(i)
 	o.destroy(i)
 	return fmt.Sprintf("kills %s, and starts %s", o.c.At(i).ID, o.c.At(o.deploy()).ID)

@@ -35,13 +35,13 @@ type operator struct {
 	replaceAfter time.Duration
 	list         string // Config.Peers; "" if the replicas join a name
 
-	alone       bool // the next replica that starts founds a cluster by itself
-	lostFounder bool // in the present founding
-	pending     []undo
-	faults      int               // that have not been undone
-	earlier     map[int]*disk.Mem // a disk from an earlier start of each replica
-	rolledBack  []int             // the replicas that have started with such a disk, until the others accept them
-	foreign     map[int]*disk.Mem // the disks of an earlier founding
+	alone             bool // the next replica that starts founds a cluster by itself
+	lostInitialMember bool // in the present founding
+	pending           []undo
+	faults            int               // that have not been undone
+	earlier           map[int]*disk.Mem // a disk from an earlier start of each replica
+	rolledBack        []int             // the replicas that have started with such a disk, until the others accept them
+	foreign           map[int]*disk.Mem // the disks of an earlier founding
 
 	mu      sync.Mutex // protects the field below
 	serving []int      // the replicas that clients call
@@ -90,7 +90,7 @@ func (o *operator) inside() (err error) {
 		return err
 	}
 	if !r.plan.grows && o.rng.IntN(2) == 0 {
-		if err := o.foundAgain(); err != nil {
+		if err := o.bootstrapAgain(); err != nil {
 			return err
 		}
 	}
@@ -149,8 +149,8 @@ func (h counted) Handle(ctx context.Context, record slog.Record) error {
 
 // found starts empty replicas in any order, while answers to look-ups are wrong, and machines fail.
 func (o *operator) found() error {
-	o.r.count(countFoundings)
-	o.lostFounder = false
+	o.r.count(countBootstraps)
+	o.lostInitialMember = false
 	for _, i := range o.rng.Perm(o.c.Len()) {
 		if o.c.At(i).Out {
 			continue
@@ -160,14 +160,14 @@ func (o *operator) found() error {
 	}
 	deeds := []func() string{o.distort, o.distort, o.crash, o.cutOff}
 	if o.list == "" {
-		deeds = append(deeds, o.loseFounder)
+		deeds = append(deeds, o.loseInitialMember)
 	}
 	o.act(time.Now().Add(6*o.r.plan.election), o.r.plan.election, deeds)
 	return o.heal()
 }
 
-// foundAgain writes to the cluster, destroys it, and keeps its disks.
-func (o *operator) foundAgain() error {
+// bootstrapAgain writes to the cluster, destroys it, and keeps its disks.
+func (o *operator) bootstrapAgain() error {
 	for _, i := range o.c.Up() {
 		if _, err := o.c.DB(i).Set(context.Background(), "of the first founding", nil); err != nil {
 			return err

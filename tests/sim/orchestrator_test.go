@@ -16,7 +16,7 @@ func TestNewVolumesAfterZero(t *testing.T) {
 	if sweep.Race {
 		t.Skip("see TestSim")
 	}
-	for added, founds := range map[int]bool{podVoters - 1: false, podVoters: true} {
+	for added, bootstraps := range map[int]bool{podVoters - 1: false, podVoters: true} {
 		cfg := Config{Profile: ProfileOrchestrator}
 		p, err := newPlan(cfg)
 		if err != nil {
@@ -42,7 +42,7 @@ func TestNewVolumesAfterZero(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		if got := strings.Join(r.failures, "\n"); r.failed() != founds || founds && !strings.Contains(got, "two histories are served") {
+		if got := strings.Join(r.failures, "\n"); r.failed() != bootstraps || bootstraps && !strings.Contains(got, "two histories are served") {
 			t.Errorf("with %d new volumes, the judge reports %q", added, got)
 		}
 	}

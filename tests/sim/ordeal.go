@@ -142,10 +142,10 @@ func (r *run) startRival(rival *writer) error {
 		cfg.Archive = archive.Config{Bucket: &r.bucket, MaxLoss: time.Second, Retention: time.Minute}
 	}
 	if rival.name == "a drill" {
-		rival.Founded = 1
+		rival.Bootstrapped = 1
 		return errors.Join(rival.RestoreArchive(rival.Add(), archive.Source{Bucket: &r.bucket}), rival.Open(0))
 	}
-	rival.Founded = r.c.Founded
+	rival.Bootstrapped = r.c.Bootstrapped
 	for _, m := range r.c.Members {
 		twin := rival.At(rival.Add())
 		twin.ID = m.ID

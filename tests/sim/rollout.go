@@ -37,7 +37,7 @@ func (o *rollout) startsOld(i int) bool {
 		return false
 	}
 	if _, known := o.old[i]; !known {
-		o.old[i] = i < o.n.c.Founded || o.rng.IntN(2) == 0
+		o.old[i] = i < o.n.c.Bootstrapped || o.rng.IntN(2) == 0
 	}
 	return o.old[i]
 }

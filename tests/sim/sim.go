@@ -209,17 +209,17 @@ func (r *run) awaitHealth() error {
 
 // open starts the cluster, and waits until it is ready.
 func (r *run) open() error {
-	founders := r.plan.members
+	initialMembers := r.plan.members
 	if r.plan.grows {
-		founders = 1
+		initialMembers = 1
 	}
-	r.c = cluster.New(founders)
+	r.c = cluster.New(initialMembers)
 	r.nemesis = newNemesis(r)
 	r.c.Config, r.c.Edges = r.configure, r.nemesis.edges
 	r.remotes = &remotes{r: r, servers: map[int]*grpc.Server{}}
 	r.load = r.newLoad(callable{r.c})
 	r.nemesis.network()
-	for i := range founders {
+	for i := range initialMembers {
 		if err := r.nemesis.start(i); err != nil {
 			return fmt.Errorf("open member %d: %w", i, err)
 		}

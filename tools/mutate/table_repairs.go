@@ -53,7 +53,7 @@ var ofRepairs = []mutant{
 	},
 	{
 		name: "a new replica is ready before its copy has been compared",
-		file: "internal/member/membership/trial.go",
+		file: "internal/member/membership/firstcheck.go",
 		old:  "case g.cfg.Tried():",
 		new:  "case g.cfg.Tried() || s.Gate == autopilot.GateClosed:",
 		by:   trial{pkg: "tests/cluster", run: "^TestOnlyReadinessWaitsForTheComparison$", why: `has not been compared`},

@@ -40,14 +40,14 @@ func (o *options) chooseDir(fills bool, log *slog.Logger) error {
 	case etcds && !fills:
 		return fmt.Errorf("--data-dir %s contains the data of etcd, which replkv-etcd must import first. Stop all members of etcd, and import on only one "+
 			"of them; the others then join with empty directories, each after etcdctl member add. This leaves etcd's files as they are: replkv-etcd import%s -- %s",
-			quote.Line(dir), o.founderFlags(dir), quote.ShellWord(dir))
+			quote.Line(dir), o.initialMemberFlags(dir), quote.ShellWord(dir))
 	}
 	return nil
 }
 
-// founderFlags returns the flags that decide who this member is, for a suggested command. It begins
+// initialMemberFlags returns the flags that decide who this member is, for a suggested command. It begins
 // with a space.
-func (o *options) founderFlags(dir string) string {
+func (o *options) initialMemberFlags(dir string) string {
 	out := quote.Flag("data-dir", dir) + quote.Flag("name", o.name) + quote.Flag("initial-cluster-token", o.token)
 	if o.advertisePeer.given {
 		out += quote.Flag("initial-advertise-peer-urls", strings.Join(o.advertisePeer.Texts(), ","))

@@ -127,15 +127,15 @@ func TestRestartWithoutInitialFlags(t *testing.T) {
 func TestMoveWithoutRoster(t *testing.T) {
 	t.Parallel()
 	ctx, m := patient(t), newTestMember(t, "a", "http")
-	founders := "--initial-cluster=a=" + m.peer
-	stop := start(t, m.flags(m.advertise(), founders)...)
+	initialMembers := "--initial-cluster=a=" + m.peer
+	stop := start(t, m.flags(m.advertise(), initialMembers)...)
 	awaitMembers(t, ctx, connect(t, m.client), m.String())
 	stop()
 	if err := os.Remove(filepath.Join(m.dir, roster.FileName)); err != nil {
 		t.Fatal(err)
 	}
 	m.peer = freeURL(t, "http")
-	start(t, m.flags(m.advertise(), founders)...)
+	start(t, m.flags(m.advertise(), initialMembers)...)
 	if list, err := connect(t, m.client).MemberList(ctx); err != nil || !slices.Equal(listed(list.Members), []string{m.String()}) {
 		t.Errorf("got %v, %v, want %s", list, err, m)
 	}

@@ -50,8 +50,8 @@ func empty(t *testing.T, own endpoint.List) *Roster {
 	return r
 }
 
-// founder returns the roster of a running cluster with one member, whose ID is a.
-func founder(t *testing.T) (*Roster, replkv.Member) {
+// initialMember returns the roster of a running cluster with one member, whose ID is a.
+func initialMember(t *testing.T) (*Roster, replkv.Member) {
 	t.Helper()
 	l, urls := listen(t)
 	r, self := empty(t, urls), replkv.Member{ID: "a", Addr: urls[0].Addr()}
@@ -76,7 +76,7 @@ func founder(t *testing.T) (*Roster, replkv.Member) {
 }
 
 func TestExchangeRefuses(t *testing.T) {
-	r, self := founder(t)
+	r, self := initialMember(t)
 	cluster, before := r.db.Status().Cluster, fmt.Sprint(r.copy())
 	moved := peerPart{Version: 9, URLs: []string{"http://127.0.0.1:2"}}
 	for what, request := range map[string]message{
@@ -103,7 +103,7 @@ func TestExchangeRefuses(t *testing.T) {
 // The token admits any new member, so only one that an operator has added may get it from the
 // cluster.
 func TestWhoGetsTheToken(t *testing.T) {
-	r, self := founder(t)
+	r, self := initialMember(t)
 	if response, err := r.ask(t.Context(), self, message{}); err != nil || response.TokenHash != [16]byte{} {
 		t.Errorf("any caller gets the token: %x, %v", response.TokenHash, err)
 	}
@@ -131,7 +131,7 @@ func TestWhoGetsTheToken(t *testing.T) {
 // A member is removed while it is down, and added again with the same URL and so the same ID. If it
 // starts with its old directory by mistake, it must still be able to join with an empty one.
 func TestOldDirectoryLeavesNewEntryAlone(t *testing.T) {
-	r, self := founder(t)
+	r, self := initialMember(t)
 	for range 2 {
 		if err := r.merge(table{self.ID: {About: aboutPart{Version: 9}}}); err != nil || !r.copy()[self.ID].awaited() {
 			t.Errorf("entries after the merge = %v, %v, want this member's entry to remain awaited", r.copy(), err)

@@ -18,8 +18,8 @@ func TestLateFounder(t *testing.T) {
 		members []kv.Member
 		want    Action
 	}{
-		"it is an initial voter":  {2, ours, first, Found},
-		"a spare has joined":      {2, ours, append(first, spare), Found},
+		"it is an initial voter":  {2, ours, first, Bootstrap},
+		"a spare has joined":      {2, ours, append(first, spare), Bootstrap},
 		"it is to be a spare":     {3, ours, first, Join},
 		"the voters have changed": {2, ours, all[1:], Join},
 		"it is another cluster":   {2, away, first, Join},
@@ -35,7 +35,7 @@ func TestLateFounder(t *testing.T) {
 		}
 		running := PeerInfo{At: all[1].Addr, Member: all[1], Cluster: c.cluster, Lineage: ours, HasData: true, Members: c.members}
 		w := world{named: []string{all[1].Addr, late.Addr}, peers: []PeerInfo{running}}
-		if step, _ := w.round(t, late, Notes{}); step.Action != c.want || (c.want == Found && !slices.Equal(step.Voters, first)) {
+		if step, _ := w.round(t, late, Notes{}); step.Action != c.want || (c.want == Bootstrap && !slices.Equal(step.Voters, first)) {
 			t.Errorf("%s: got %+v", name, step)
 		}
 	}

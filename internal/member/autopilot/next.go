@@ -28,24 +28,24 @@ const (
 
 	// These actions end the round.
 
-	Idle         // do nothing
-	Wait         // report that the member has no cluster yet, because of Step.Why
-	Promise      // record on disk that the member will take part in the bootstrap Step.Lineage
-	Found        // bootstrap the cluster: write the first log entry, with Step.Voters
-	Restore      // start to restore from the backup archive
-	FoundAlone   // bootstrap a cluster with the restored data as its only voter; the others join it
-	Join         // ask the members at Step.Addrs to add this member
-	Rejoin       // ask Step.Peers to add this member again with a new directory ID, and keep its data
-	Confirm      // allow an initial member of a new cluster to vote
-	Introduce    // contact Step.Peers, so that they can reject this member's data directory
-	Trust        // clear Standing.Doubt, so that the member may vote again
-	Abstain      // stop voting, because of the rejection Step.Why
-	Leave        // enter the state Rejected, because of Step.Why
-	Retire       // stop, and mark the data directory as rejected for good, because of Step.Why
-	Stop         // stop because of Step.Why, and leave the data directory as it is
-	Abandon      // stop, and start with an empty data directory next time
-	CheckGate    // find out whether this new replica may report itself as ready
-	ReportOthers // report in Step.Why whether another cluster runs under the same DNS name or in the same list
+	Idle           // do nothing
+	Wait           // report that the member has no cluster yet, because of Step.Why
+	Promise        // record on disk that the member will take part in the bootstrap Step.Lineage
+	Bootstrap      // bootstrap the cluster: write the first log entry, with Step.Voters
+	Restore        // start to restore from the backup archive
+	BootstrapAlone // bootstrap a cluster with the restored data as its only voter; the others join it
+	Join           // ask the members at Step.Addrs to add this member
+	Rejoin         // ask Step.Peers to add this member again with a new directory ID, and keep its data
+	Confirm        // allow an initial member of a new cluster to vote
+	Introduce      // contact Step.Peers, so that they can reject this member's data directory
+	Trust          // clear Standing.Doubt, so that the member may vote again
+	Abstain        // stop voting, because of the rejection Step.Why
+	Leave          // enter the state Rejected, because of Step.Why
+	Retire         // stop, and mark the data directory as rejected for good, because of Step.Why
+	Stop           // stop because of Step.Why, and leave the data directory as it is
+	Abandon        // stop, and start with an empty data directory next time
+	CheckGate      // find out whether this new replica may report itself as ready
+	ReportOthers   // report in Step.Why whether another cluster runs under the same DNS name or in the same list
 )
 
 // Asks reports whether the action only gathers information, so that Next must be called again in
@@ -171,7 +171,7 @@ func (r *decisionRound) discoverByName() Step {
 	if running := filterPeers(r.answers.Peers, func(p *PeerInfo) bool { return p.ProcessID != r.ProcessID && p.hasCluster() && p.HasData }); len(running) > 0 {
 		r.notes.Sees, r.notes.agreedSince = [16]byte{}, time.Time{}
 		if voters := r.votersIfLate(running); voters != nil {
-			return Step{Action: Found, Voters: voters}
+			return Step{Action: Bootstrap, Voters: voters}
 		}
 		return r.join(running)
 	}
@@ -189,7 +189,7 @@ func (r *decisionRound) discoverByName() Step {
 	case f.ignoresUnreachable && f.voters != nil:
 		return waitFor("the archive has no data after all, so every replica of %s must answer", strings.Join(r.Join, ", "))
 	case slices.ContainsFunc(f.voters, func(m kv.Member) bool { return m.ID == r.ID }):
-		return Step{Action: Found, Voters: f.voters}
+		return Step{Action: Bootstrap, Voters: f.voters}
 	case f.voters != nil:
 		return waitFor("%s are founding the cluster", peerlist.Format(f.voters...))
 	case unpromised && (r.Lineage == [16]byte{} || waited > r.timeout(timeouts.KeepPromise)):
@@ -219,14 +219,14 @@ func (r *decisionRound) discoverByList() Step {
 	if r.archiveListingDue() {
 		return Step{Action: ListArchive}
 	}
-	founders := sortedByID(r.List)
+	initialMembers := sortedByID(r.List)
 	missing, silent := r.bootstrapBlockers(others)
-	begun := slices.ContainsFunc(others, func(p PeerInfo) bool { return p.hasCluster() && p.ID == founders[0].ID })
-	if founders = slices.DeleteFunc(founders, func(m kv.Member) bool { return slices.Contains(silent, m) }); len(missing) > len(silent) ||
-		(len(silent) > 0 && !mayIgnoreUnreachable(r.Archive, r.Voters, len(founders), len(silent))) {
-		founders = nil
+	begun := slices.ContainsFunc(others, func(p PeerInfo) bool { return p.hasCluster() && p.ID == initialMembers[0].ID })
+	if initialMembers = slices.DeleteFunc(initialMembers, func(m kv.Member) bool { return slices.Contains(silent, m) }); len(missing) > len(silent) ||
+		(len(silent) > 0 && !mayIgnoreUnreachable(r.Archive, r.Voters, len(initialMembers), len(silent))) {
+		initialMembers = nil
 	}
-	if step, ok := r.restoreStep(founders, begun); ok {
+	if step, ok := r.restoreStep(initialMembers, begun); ok {
 		return step
 	}
 	if len(missing) > 0 {
@@ -239,7 +239,7 @@ func (r *decisionRound) discoverByList() Step {
 		}
 		return waitFor("a new cluster is founded once every listed member answers that it is empty: %s", why)
 	}
-	return Step{Action: Found, Voters: r.List}
+	return Step{Action: Bootstrap, Voters: r.List}
 }
 
 // join returns the step that asks the running members to add this one. If they belong to different
@@ -269,10 +269,10 @@ func (r *decisionRound) archiveListingDue() bool {
 // with the lowest ID must first decide whether to restore. founders are the initial members sorted
 // by ID, or nil if they are not ready. begun is true if the first of them has already bootstrapped
 // the cluster.
-func (r *decisionRound) restoreStep(founders []kv.Member, begun bool) (_ Step, ok bool) {
+func (r *decisionRound) restoreStep(initialMembers []kv.Member, begun bool) (_ Step, ok bool) {
 	switch progress := r.answers.Restore; {
 	case progress == RestoreHasData:
-		return Step{Action: FoundAlone}, true
+		return Step{Action: BootstrapAlone}, true
 	case progress == RestoreFoundNothing:
 		return Step{}, false
 	case progress == RestoreRunning:
@@ -281,12 +281,12 @@ func (r *decisionRound) restoreStep(founders []kv.Member, begun bool) (_ Step, o
 		return Step{Action: CheckRestore}, true
 	case r.notes.archiveErr != nil && !begun:
 		return Step{Action: Wait, Why: r.notes.archiveErr}, true
-	case !r.Restores || founders == nil || begun:
+	case !r.Restores || initialMembers == nil || begun:
 		return Step{}, false
-	case founders[0].ID == r.ID:
+	case initialMembers[0].ID == r.ID:
 		return Step{Action: Restore}, true
 	}
-	return waitFor("%s decides whether the new cluster begins with the data in the archive", founders[0].ID), true
+	return waitFor("%s decides whether the new cluster begins with the data in the archive", initialMembers[0].ID), true
 }
 
 // rejoinStep returns the step of a member whose data directory the cluster has rejected. It asks

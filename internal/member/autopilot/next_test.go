@@ -129,14 +129,14 @@ func checkSteps(t *testing.T, search DiscoveryMode, choice []int, w world, seen 
 		step, notes = w.round(t, m, notes)
 		m.Now = m.Now.Add(time.Minute)
 		seen[state.String()], seen[fmt.Sprint(step.Action)] = true, true
-		founds := slices.Contains([]Action{Promise, Found, Restore, FoundAlone}, step.Action)
+		bootstraps := slices.Contains([]Action{Promise, Bootstrap, Restore, BootstrapAlone}, step.Action)
 		wrong := ""
 		switch {
-		case founds && (state >= Joining || len(withData) > 0):
+		case bootstraps && (state >= Joining || len(withData) > 0):
 			wrong = "it founds beside a cluster"
-		case step.Action == Found && search == ByList && len(w.peers) < n-1:
+		case step.Action == Bootstrap && search == ByList && len(w.peers) < n-1:
 			wrong = "it founds without a listed member"
-		case step.Action == Found && search == ByName && m.Lineage == [16]byte{}:
+		case step.Action == Bootstrap && search == ByName && m.Lineage == [16]byte{}:
 			wrong = "it founds without a promise"
 		case step.Action == Join && state >= Joining:
 			wrong = "it joins twice"
@@ -180,7 +180,7 @@ func TestEveryStateOfThree(t *testing.T) {
 		}
 	}
 	for _, name := range []any{Empty, BootstrapPromised, Restoring, Joining, Spare, Voter, Leaving, Suspect, Rejected,
-		Wait, Found, FoundAlone, Join, Rejoin, Confirm, Introduce, Trust, Abstain, Leave, Retire, Abandon} {
+		Wait, Bootstrap, BootstrapAlone, Join, Rejoin, Confirm, Introduce, Trust, Abstain, Leave, Retire, Abandon} {
 		if !seen[fmt.Sprint(name)] {
 			t.Errorf("%T %v has not occurred", name, name)
 		}
@@ -208,7 +208,7 @@ func TestOneFounding(t *testing.T) {
 		n := voters + rng.IntN(voters)
 		members := make([]*LocalMember, n)
 		notes := make([]Notes, n)
-		founders := map[[16]byte]int{}
+		initialMembers := map[[16]byte]int{}
 		for i := range members {
 			members[i] = replica(i, n, ByName)
 			members[i].Voters = voters
@@ -234,15 +234,15 @@ func TestOneFounding(t *testing.T) {
 			switch m.Sees = notes[i].Sees; s.Action {
 			case Promise:
 				m.Lineage = s.Lineage
-			case Found:
+			case Bootstrap:
 				m.Cluster = m.Lineage
 				m.Members = s.Voters
 				m.Unconfirmed = ""
-				founders[m.Lineage]++
+				initialMembers[m.Lineage]++
 			}
 		}
 		able := 0
-		for _, count := range founders {
+		for _, count := range initialMembers {
 			if count > voters/2 {
 				able++
 			}

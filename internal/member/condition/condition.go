@@ -3,15 +3,13 @@
 // Each member has one Condition, and the members exchange them. This file says what each one
 // permits, next.go chooses the next step from those of all members, and votes.go decides which
 // members are right if they differ. dispute.go says how long they remember that they could not
-// decide, and trial.go what a new replica must compare. Everything here is a pure function.
+// decide, and firstcheck.go what a new replica must compare. Everything here is a pure function.
 //
 // Invariant: no condition keeps a member from voting, because an unfit member may have the only
 // complete log. None keeps it from appending either, as long as its disk has room.
 package condition
 
-import (
-	"fmt"
-)
+import "fmt"
 
 // Grade says how fit a member is. Lower is fitter.
 type Grade uint8

@@ -53,8 +53,8 @@ func (d Dispute) Merge(o Dispute) Dispute {
 	return d
 }
 
-// Found returns the dispute after votes have differed without a majority.
-func (d Dispute) Found(votes []Vote, text string) Dispute {
+// AfterVotes returns the dispute after votes have differed without a majority.
+func (d Dispute) AfterVotes(votes []Vote, text string) Dispute {
 	if !d.IsOpen() {
 		d = Dispute{Number: d.Number + 1, Stage: Open, Text: text}
 	}

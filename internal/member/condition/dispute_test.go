@@ -37,7 +37,7 @@ func TestWhatEndsADispute(t *testing.T) {
 		{"A A B B -", "A A B A' A'", false},
 		{"A A B B -", "A A B B A", true},
 	} {
-		d := Dispute{}.Found(votesOf(c.found), "")
+		d := Dispute{}.AfterVotes(votesOf(c.found), "")
 		if later := votesOf(c.later); (d.Majority(later) != nil) != c.trusted {
 			t.Errorf("found with %s, the majority of %s is %v", c.found, c.later, d.Majority(later))
 		} else if agreeing := where(later, func(v *Vote) bool { return v.Hash == "A" }); d.YieldsTo(agreeing) != c.trusted || !d.End(Accepted).YieldsTo(agreeing) {
@@ -48,9 +48,9 @@ func TestWhatEndsADispute(t *testing.T) {
 
 // TestLaterNewsWins lists what members may know, in the order in which it can come about.
 func TestLaterNewsWins(t *testing.T) {
-	first := Dispute{}.Found(votesOf("A B"), "first")
-	wider := first.Found(votesOf("A A B B"), "again")
-	history := []Dispute{{}, first, wider, wider.End(Decided), wider.End(Accepted), wider.End(Accepted).Found(votesOf("A B"), "second")}
+	first := Dispute{}.AfterVotes(votesOf("A B"), "first")
+	wider := first.AfterVotes(votesOf("A A B B"), "again")
+	history := []Dispute{{}, first, wider, wider.End(Decided), wider.End(Accepted), wider.End(Accepted).AfterVotes(votesOf("A B"), "second")}
 	for i, a := range history {
 		for j, b := range history {
 			if got, want := a.Merge(b), history[max(i, j)]; got != want || (a == b) != (i == j) {
@@ -62,7 +62,7 @@ func TestLaterNewsWins(t *testing.T) {
 			t.Errorf("%+v is sent as %v", a, &resp)
 		}
 	}
-	if again := wider.Found(votesOf("A B"), "again"); again != wider || again.Text != "first" {
+	if again := wider.AfterVotes(votesOf("A B"), "again"); again != wider || again.Text != "first" {
 		t.Errorf("found again with fewer members, it is %+v", again)
 	}
 	if none := (Dispute{}).End(Accepted); none != (Dispute{}) {
@@ -83,25 +83,25 @@ func TestTrialOf(t *testing.T) {
 	for name, c := range map[string]struct {
 		members  []Peer
 		disputed bool
-		want     Trial
+		want     FirstCheck
 	}{
-		"it has applied the log":           {[]Peer{own, source, other}, false, TrialOver},
-		"it may break a tie":               {[]Peer{own, source, other}, true, TrialDue},
-		"a copy":                           {[]Peer{copied, source, other}, false, TrialDue},
-		"a voter is down":                  {[]Peer{copied, source, other, silent}, false, TrialDue},
-		"the source is gone":               {[]Peer{copied, sibling, other}, false, TrialDue},
-		"the other is damaged":             {[]Peer{copied, source, member("other", Damaged)}, false, TrialDue},
-		"the other is outvoted":            {[]Peer{copied, source, member("other", Outvoted)}, false, TrialOver},
-		"a restored cluster":               {[]Peer{copied, source, sibling}, false, TrialOver},
-		"a dispute among copies":           {[]Peer{copied, source, sibling}, true, TrialOver},
-		"only copies answer":               {[]Peer{copied, source, sibling, silent}, false, TrialStalled},
-		"a copy of a copy, and the source": {[]Peer{member("new", Well, "sibling"), source, sibling}, false, TrialOver},
+		"it has applied the log":           {[]Peer{own, source, other}, false, FirstCheckDone},
+		"it may break a tie":               {[]Peer{own, source, other}, true, FirstCheckDue},
+		"a copy":                           {[]Peer{copied, source, other}, false, FirstCheckDue},
+		"a voter is down":                  {[]Peer{copied, source, other, silent}, false, FirstCheckDue},
+		"the source is gone":               {[]Peer{copied, sibling, other}, false, FirstCheckDue},
+		"the other is damaged":             {[]Peer{copied, source, member("other", Damaged)}, false, FirstCheckDue},
+		"the other is outvoted":            {[]Peer{copied, source, member("other", Outvoted)}, false, FirstCheckDone},
+		"a restored cluster":               {[]Peer{copied, source, sibling}, false, FirstCheckDone},
+		"a dispute among copies":           {[]Peer{copied, source, sibling}, true, FirstCheckDone},
+		"only copies answer":               {[]Peer{copied, source, sibling, silent}, false, FirstCheckStalled},
+		"a copy of a copy, and the source": {[]Peer{member("new", Well, "sibling"), source, sibling}, false, FirstCheckDone},
 	} {
 		var d Dispute
 		if c.disputed {
-			d = d.Found(nil, "")
+			d = d.AfterVotes(nil, "")
 		}
-		if got := TrialOf("new", c.members, d); got != c.want {
+		if got := FirstCheckOf("new", c.members, d); got != c.want {
 			t.Errorf("%s: %d, want %d", name, got, c.want)
 		}
 	}

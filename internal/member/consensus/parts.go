@@ -52,7 +52,7 @@ type Dir interface {
 	// with. It may wait for the disk.
 	RecordDiverged(evidence string) error
 	// FirstRevision returns the revision at which a founded state goes on.
-	FirstRevision(founded store.State, now time.Time) kv.Revision
+	FirstRevision(bootstrapped store.State, now time.Time) kv.Revision
 	// CountsDowntime reports whether CountDowntime has been called for the directory, in any run.
 	CountsDowntime() bool
 	// CountDowntime may wait for the disk.

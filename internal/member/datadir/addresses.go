@@ -10,23 +10,23 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// This file keeps the members' addresses until the state has them. It shares the file foundersName
-// with Dir.FoundPromised, because earlier releases would leave any other file behind when they
+// This file keeps the members' addresses until the state has them. It shares the file initialMembersName
+// with Dir.BootstrapPromised, because earlier releases would leave any other file behind when they
 // empty a directory, and then refuse that directory.
 
 // SaveAddresses stores the addresses of members. Open needs the founders until the identity has
 // recorded the founding, so the directory must not be founding a cluster.
 func (d *Dir) SaveAddresses(members []kv.Member) error {
-	return disk.WriteFile(d.cfg.FS, d.cfg.path(foundersName), raft.EncodeConfiguration(firstConfiguration(members)))
+	return disk.WriteFile(d.cfg.FS, d.cfg.path(initialMembersName), raft.EncodeConfiguration(firstConfiguration(members)))
 }
 
-// Addresses returns the members that SaveAddresses or FoundPromised has stored. found is false if
+// Addresses returns the members that SaveAddresses or BootstrapPromised has stored. found is false if
 // there is no such file, or if the directory belongs to no cluster.
 func (d *Dir) Addresses() (members []kv.Member, found bool, err error) {
 	if !d.Identity.begun() {
 		return nil, false, nil
 	}
-	c, err := d.readFounders()
+	c, err := d.readInitialMembers()
 	if errors.Is(err, iofs.ErrNotExist) {
 		return nil, false, nil
 	}
@@ -34,13 +34,13 @@ func (d *Dir) Addresses() (members []kv.Member, found bool, err error) {
 }
 
 // DeleteAddresses deletes the file. The directory must belong to a cluster.
-func (d *Dir) DeleteAddresses() error { return d.cfg.remove(foundersName) }
+func (d *Dir) DeleteAddresses() error { return d.cfg.remove(initialMembersName) }
 
-// maxFoundersBytes is far more than the largest cluster needs.
-const maxFoundersBytes = 1 << 20
+// maxInitialMembersBytes is far more than the largest cluster needs.
+const maxInitialMembersBytes = 1 << 20
 
-func (d *Dir) readFounders() (raft.Configuration, error) {
-	b, err := disk.ReadFile(d.cfg.FS, d.cfg.path(foundersName), maxFoundersBytes)
+func (d *Dir) readInitialMembers() (raft.Configuration, error) {
+	b, err := disk.ReadFile(d.cfg.FS, d.cfg.path(initialMembersName), maxInitialMembersBytes)
 	if err != nil {
 		return raft.Configuration{}, err
 	}

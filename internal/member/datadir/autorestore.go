@@ -31,11 +31,11 @@ func (d *Dir) Prepare(build Build) (*store.Store, error) {
 	return nil, errors.Join(err, c.FS.RemoveAll(c.path(freshName)))
 }
 
-// FoundRestored makes self the only member of a new cluster with the result of Prepare. install
-// must have raft replace the empty state with that. If FoundRestored fails or is interrupted, the
+// BootstrapRestored makes self the only member of a new cluster with the result of Prepare. install
+// must have raft replace the empty state with that. If BootstrapRestored fails or is interrupted, the
 // next Open begins with an empty directory.
-func (d *Dir) FoundRestored(self kv.Member, fresh *store.Store, install func(*store.Store) error) error {
-	if err := d.cfg.foundState(fresh, []kv.Member{self}); err != nil {
+func (d *Dir) BootstrapRestored(self kv.Member, fresh *store.Store, install func(*store.Store) error) error {
+	if err := d.cfg.bootstrapState(fresh, []kv.Member{self}); err != nil {
 		return err
 	}
 	since := fresh.State().Index
@@ -45,7 +45,7 @@ func (d *Dir) FoundRestored(self kv.Member, fresh *store.Store, install func(*st
 		}
 		r.cluster = clusterHash("replkv revived cluster id v1", d.cfg.Token, []kv.Member{self}, string(r.lineage[:]))
 		r.begun = true
-		r.founded = true
+		r.bootstrapped = true
 		r.settled = true
 		r.since = since
 		r.refused = abandoned

@@ -49,7 +49,7 @@ func ReadOwner(fs disk.FS, dir string) (Owner, error) {
 // IsMemberFile reports whether a file of this name shows that a member has used a directory, or
 // that a restore into it has begun.
 func IsMemberFile(name string) bool {
-	return name == identityName || name == stateName || name == floorName || name == foundingName
+	return name == identityName || name == stateName || name == floorName || name == bootstrapName
 }
 
 // IsHarmless reports whether a directory with a file of this name still counts as empty.

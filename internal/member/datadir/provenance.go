@@ -104,9 +104,9 @@ func (d *Dir) NeedsComparison() bool {
 	return len(p.Sources) > 0 || p.Disputed
 }
 
-// HearSources records the sources of a member if it is a source of this one. That member may leave
+// RecordSources records the sources of a member if it is a source of this one. That member may leave
 // before the next comparison.
-func (d *Dir) HearSources(id string, sources []string) error {
+func (d *Dir) RecordSources(id string, sources []string) error {
 	if len(sources) == 0 || !slices.Contains(d.Sources(), id) {
 		return nil
 	}
@@ -127,16 +127,16 @@ type announced struct {
 // member's.
 func (d *Dir) Expect(from string, sources []string) { d.expected.Store(&announced{from, sources}) }
 
-// HearDispute records that members differ without a majority. Any of the states in this directory
+// RecordDispute records that members differ without a majority. Any of the states in this directory
 // may be the right one, so none is deleted without an operator.
-func (d *Dir) HearDispute() error {
+func (d *Dir) RecordDispute() error {
 	return errors.Join(d.changeProvenance(func(p *provenance) { p.Disputed = true }), d.renameDamagedStates(keptPrefix))
 }
 
 // Dispute returns the latest dispute that this member has found or heard of.
 func (d *Dir) Dispute() condition.Dispute { return d.provenance.Load().Dispute }
 
-// MergeDispute adds to what Dispute returns. While that is open, it includes HearDispute.
+// MergeDispute adds to what Dispute returns. While that is open, it includes RecordDispute.
 func (d *Dir) MergeDispute(heard condition.Dispute) error {
 	var err error
 	if own := d.Dispute(); own.IsOpen() && !own.Merge(heard).IsOpen() { // a member that has left may have uploaded its data

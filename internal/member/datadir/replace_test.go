@@ -81,7 +81,7 @@ func TestDisputedStateIsKeptOnce(t *testing.T) {
 			must(t, err)
 			must(t, d.Replay(t.Context(), d.State, 1))
 			_, err = d.Flush()
-			must(t, errors.Join(err, d.HearDispute()))
+			must(t, errors.Join(err, d.RecordDispute()))
 			if left := before(t, d, mem); left != nil {
 				must(t, d.Close())
 				d, err = Open(config(left))

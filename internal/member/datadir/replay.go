@@ -12,9 +12,9 @@ import (
 // replayBytes is how much of the log is applied at a time.
 const replayBytes = 4 << 20
 
-// FoundingEntry is the type of an entry that stands for store.Store.Found. Its data is the first
+// BootstrapEntry is the type of an entry that stands for store.Store.Found. Its data is the first
 // configuration. Only archives have such entries, and the number is part of their format.
-const FoundingEntry raft.LogType = 240
+const BootstrapEntry raft.LogType = 240
 
 // Replay applies log entries to a state that belongs to no running member.
 type Replay struct {
@@ -32,8 +32,8 @@ func NewReplay(state *store.Store, until kv.Revision) *Replay {
 
 // Add adds the next entry. It keeps l.Data.
 func (r *Replay) Add(ctx context.Context, l *raft.Log) error {
-	if l.Type == FoundingEntry {
-		return r.found(ctx, l)
+	if l.Type == BootstrapEntry {
+		return r.bootstrap(ctx, l)
 	}
 	r.index, r.term = l.Index, l.Term
 	if l.Type != raft.LogCommand && l.Type != raft.LogConfiguration { // raft passes only these types to the state machine
@@ -50,7 +50,7 @@ func (r *Replay) Add(ctx context.Context, l *raft.Log) error {
 	return r.Flush(ctx)
 }
 
-func (r *Replay) found(ctx context.Context, l *raft.Log) error {
+func (r *Replay) bootstrap(ctx context.Context, l *raft.Log) error {
 	first, err := DecodeConfiguration(l.Data)
 	if err == nil {
 		err = r.Flush(ctx)
@@ -58,7 +58,7 @@ func (r *Replay) found(ctx context.Context, l *raft.Log) error {
 	if err != nil {
 		return err
 	}
-	return r.state.Found(l.Data, refs(first))
+	return r.state.Bootstrap(l.Data, refs(first))
 }
 
 // Flush applies all entries that have been added.

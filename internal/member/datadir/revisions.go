@@ -45,9 +45,9 @@ func (r Reach) At(t time.Time) Reach {
 	return Reach{min(r.Revision, command.MaxFirstRevision) + kv.Revision(age*revisionsPerMilli), t.UnixMilli()}
 }
 
-// Founded returns the Reach of a cluster that is founded with the data at r.
-func (r Reach) Founded() Reach {
-	return Reach{min(r.Revision, command.MaxFirstRevision) + command.FoundingGap, r.Millis}
+// Bootstrapped returns the Reach of a cluster that is founded with the data at r.
+func (r Reach) Bootstrapped() Reach {
+	return Reach{min(r.Revision, command.MaxFirstRevision) + command.BootstrapGap, r.Millis}
 }
 
 // ReachOf returns the revision of a state, and the time of its newest command.
@@ -57,13 +57,13 @@ func ReachOf(st store.State) Reach {
 
 // FirstRevision returns the revision at which a founded state goes on, if its first command is
 // proposed now.
-func (d *Dir) FirstRevision(founded store.State, now time.Time) kv.Revision {
-	first := ReachOf(founded).At(now).Revision
+func (d *Dir) FirstRevision(bootstrapped store.State, now time.Time) kv.Revision {
+	first := ReachOf(bootstrapped).At(now).Revision
 	// A newer backup is younger, so all backups of a cluster also count from its beginning, unless
 	// that has an absurd time.
-	c := &founded.Clock
+	c := &bootstrapped.Clock
 	if began := (Reach{kv.Revision(min(c.FirstRevision, command.MaxFirstRevision)), int64(min(c.FirstProposed, 1<<62))}); now.UnixMilli()-began.Millis < maxAge.Milliseconds() {
-		first = max(first, began.Founded().At(now).Revision)
+		first = max(first, began.Bootstrapped().At(now).Revision)
 	}
 	if r, ok := d.RestoredReach(); ok {
 		first = max(first, r.At(now).Revision)

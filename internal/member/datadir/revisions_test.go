@@ -26,7 +26,7 @@ func TestRevisionsStayExactInJSON(t *testing.T) {
 	r := Reach{Revision: 1, Millis: now.UnixMilli()}
 	for range 1000 {
 		now = now.AddDate(1, 0, 0)
-		r = r.Founded().At(now).At(now) // once for the archive, and once for the first command
+		r = r.Bootstrapped().At(now).At(now) // once for the archive, and once for the first command
 	}
 	if r.Revision >= 1<<53 {
 		t.Errorf("the revision is %d", r.Revision)

@@ -16,17 +16,17 @@ func TestSingle(t *testing.T) {
 		}
 		return raft.EncodeConfiguration(firstConfiguration(members))
 	}
-	founder := record{id: "a", since: 1, settled: true}
+	initialMember := record{id: "a", since: 1, settled: true}
 	for name, c := range map[string]struct {
 		id         record
 		state, log []byte
 		want       bool
 	}{
-		"alone":                       {founder, config("a"), nil, true},
-		"alone again":                 {founder, config("a", "b"), config("a"), true},
-		"two":                         {founder, config("a", "b"), nil, false},
-		"a member is only in the log": {founder, config("a"), config("a", "b"), false},
-		"another one is alone":        {founder, config("b"), nil, false},
+		"alone":                       {initialMember, config("a"), nil, true},
+		"alone again":                 {initialMember, config("a", "b"), config("a"), true},
+		"two":                         {initialMember, config("a", "b"), nil, false},
+		"a member is only in the log": {initialMember, config("a"), config("a", "b"), false},
+		"another one is alone":        {initialMember, config("b"), nil, false},
 		"the early log":               {record{id: "a", since: 9, settled: true}, config("a"), nil, false},
 		"not confirmed":               {record{id: "a", since: 1}, config("a"), nil, false},
 		"entries are lost":            {record{id: "a", since: 1, settled: true, lost: true}, config("a"), nil, false},

@@ -21,7 +21,7 @@ var ErrNoIdentity = errors.New("the file " + identityName + " is missing; put it
 // lacksIdentity reports whether the files of a directory without an identity are those of a member.
 func lacksIdentity(names []string) bool {
 	has := func(name string) bool { return slices.Contains(names, name) }
-	return has(stateName) && (has(logName) || has(floorName)) && !has(foundingName)
+	return has(stateName) && (has(logName) || has(floorName)) && !has(bootstrapName)
 }
 
 // explainNoIdentity adds ErrNoIdentity to the error of a directory whose identity cannot be read,

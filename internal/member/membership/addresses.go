@@ -17,7 +17,7 @@ func (mgr *Manager) saveAddresses(members []kv.Member) error {
 func (mgr *Manager) trustAddresses(members []kv.Member) {
 	for _, m := range members {
 		if m.ID != mgr.cfg.ID {
-			mgr.peers.FoundAt(m.ID, m.Addr)
+			mgr.peers.RecordAddr(m.ID, m.Addr)
 		}
 	}
 }

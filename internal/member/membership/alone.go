@@ -16,8 +16,8 @@ import (
 // A cluster that has already grown with such settings only gets a warning. To refuse its changes
 // would remove no risk, and would block the replacement of a failed member.
 
-// stopFoundingAdvice says how to change the settings of such a member.
-func (mgr *Manager) stopFoundingAdvice() string {
+// stopBootstrapAdvice says how to change the settings of such a member.
+func (mgr *Manager) stopBootstrapAdvice() string {
 	return fmt.Sprintf("restart it with the same ID (--id %s), and Join (--join) or Peers (--peers) naming the others", mgr.cfg.ID)
 }
 
@@ -27,7 +27,7 @@ func (mgr *Manager) checkMayGrow(table kv.Membership) error {
 		return nil
 	}
 	err := fmt.Errorf("%w: member %s adds no second member, because it lists only itself, and would start an empty cluster if it lost its disk: %s",
-		kv.ErrUnsafeChange, mgr.cfg.ID, mgr.stopFoundingAdvice())
+		kv.ErrUnsafeChange, mgr.cfg.ID, mgr.stopBootstrapAdvice())
 	mgr.refusedToGrow.Do(func() { mgr.cfg.Logger.Warn("refused a new member", "error", err) }) // a newcomer keeps asking
 	return err
 }
@@ -35,6 +35,6 @@ func (mgr *Manager) checkMayGrow(table kv.Membership) error {
 // warnIfListedAlone runs once at each start.
 func (mgr *Manager) warnIfListedAlone() {
 	if mgr.cfg.StaysAlone && len(mgr.Members()) > 1 {
-		mgr.cfg.Logger.Warn("this member would start an empty cluster if it lost its directory, because its settings list only itself", "advice", mgr.stopFoundingAdvice())
+		mgr.cfg.Logger.Warn("this member would start an empty cluster if it lost its directory, because its settings list only itself", "advice", mgr.stopBootstrapAdvice())
 	}
 }

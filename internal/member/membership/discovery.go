@@ -75,12 +75,12 @@ func (s *discovery) take(step place.Step) {
 		if err = mgr.cfg.Dir.Identity.SetLineage(step.Lineage); err == nil {
 			mgr.introduce()
 		}
-	case place.Found:
-		err = s.found(step.Voters)
+	case place.Bootstrap:
+		err = s.bootstrap(step.Voters)
 	case place.Restore:
 		s.startRestore()
-	case place.FoundAlone:
-		err = s.foundRestored()
+	case place.BootstrapAlone:
+		err = s.bootstrapRestored()
 	case place.Join:
 		s.endRestore()
 		s.join(step.Addrs, step.Why)
@@ -124,24 +124,24 @@ func (s *discovery) confirm() {
 	s.mgr.standing.change(func(st *place.Standing) { st.Unconfirmed = "" })
 }
 
-// found makes this member a founder. One from a name may vote at once; see datadir.Dir.FoundPromised.
-func (s *discovery) found(voters []kv.Member) (err error) {
+// bootstrap makes this member a founder. One from a name may vote at once; see datadir.Dir.BootstrapPromised.
+func (s *discovery) bootstrap(voters []kv.Member) (err error) {
 	mgr := s.mgr
 	if mgr.settings.Search == place.ByList {
-		err = mgr.cfg.Dir.Found(mgr.cfg.Node.Bootstrap)
-	} else if err = mgr.cfg.Dir.FoundPromised(voters, mgr.cfg.Node.Bootstrap); err == nil {
+		err = mgr.cfg.Dir.Bootstrap(mgr.cfg.Node.Bootstrap)
+	} else if err = mgr.cfg.Dir.BootstrapPromised(voters, mgr.cfg.Node.Bootstrap); err == nil {
 		s.confirm()
 	}
 	if err != nil {
 		return fmt.Errorf("found the cluster: %w", err)
 	}
-	s.founded()
+	s.bootstrapped()
 	mgr.cfg.Logger.Info("founded a new cluster, because all listed members are empty", "members", peerlist.Format(voters...))
 	return nil
 }
 
-// founded ends what has been failing while this member had no cluster.
-func (s *discovery) founded() {
+// bootstrapped ends what has been failing while this member had no cluster.
+func (s *discovery) bootstrapped() {
 	s.mgr.introduce()
 	s.mgr.waitFor(nil)
 	s.mgr.cfg.Failing.Report(notJoined, nil)

@@ -98,7 +98,7 @@ func (t *gate) holds(ctx context.Context) string {
 	case !t.succeeds():
 		return ""
 	case t.awaitsFirstCheck():
-		return ErrOnTrial.Error()
+		return ErrFirstCheckPending.Error()
 	case leads:
 		return autopilot.WhyNotReady(mgr.rows(table), mgr.Wanted(), mgr.cfg.ID)
 	}

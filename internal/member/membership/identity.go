@@ -58,7 +58,7 @@ func (mgr *Manager) CheckPeer(id transport.Identity) error {
 	if err := mgr.checkRelease(id.From, id.Release); err != nil {
 		return err
 	}
-	if id.Addr != "" && mgr.peers.FoundAt(id.From, id.Addr) {
+	if id.Addr != "" && mgr.peers.RecordAddr(id.From, id.Addr) {
 		mgr.cfg.Logger.Debug("found a member", "id", id.From, "addr", id.Addr)
 	}
 	return nil

@@ -55,9 +55,9 @@ type Config struct {
 	FindAddr bool
 	// AutoRestore is nil unless founders begin with the data in an archive.
 	AutoRestore *AutoRestore
-	// MayFound returns an error if the archive has data, or cannot be read. The founders then start
+	// MayBootstrap returns an error if the archive has data, or cannot be read. The founders then start
 	// no empty cluster. It is nil with Revival, and without an archive.
-	MayFound func(context.Context) error
+	MayBootstrap func(context.Context) error
 	// Unproven returns an error while a restore may have replaced this member's cluster.
 	Unproven func() error
 
@@ -76,8 +76,8 @@ type Config struct {
 	Fatal func(error)
 	// Reopen makes the member call OpenSession again.
 	Reopen func()
-	// Tried reports whether the first comparison of a new replica's state is over, and hurries it if not. It never blocks.
-	Tried func() bool
+	// FirstCheckDone reports whether the first comparison of a new replica's state is over, and hurries it if not. It never blocks.
+	FirstCheckDone func() bool
 }
 
 // Manager is this member's view of the cluster.
@@ -142,7 +142,7 @@ func (c *Config) settings() place.Settings {
 }
 
 // archived reports whether the member has an archive.
-func (c *Config) archived() bool { return c.AutoRestore != nil || c.MayFound != nil }
+func (c *Config) archived() bool { return c.AutoRestore != nil || c.MayBootstrap != nil }
 
 func (mgr *Manager) takes(n timeouts.Multiple) time.Duration { return n.Of(mgr.cfg.ElectionTimeout) }
 

@@ -185,7 +185,7 @@ func (s *discovery) met(addr string, x greeting) {
 		// This address was reported by another member, so only use it if nothing better is known.
 		listed, _ := members.Find(m.ID)
 		if _, known := mgr.peers.Resolve(m.ID); !known && m.ID != mgr.cfg.ID && listed.Addr != m.Addr && m.Addr != datadir.LocalAddr {
-			mgr.peers.FoundAt(m.ID, m.Addr)
+			mgr.peers.RecordAddr(m.ID, m.Addr)
 		}
 	}
 }

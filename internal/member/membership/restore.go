@@ -61,7 +61,7 @@ func (s *discovery) listArchive() {
 // take part in a bootstrap.
 func (mgr *Manager) archiveStatus(ctx context.Context) (autopilot.ArchiveStatus, error) {
 	if mgr.cfg.AutoRestore == nil {
-		return autopilot.NoArchive, mgr.cfg.MayFound(ctx)
+		return autopilot.NoArchive, mgr.cfg.MayBootstrap(ctx)
 	}
 	used, err := mgr.cfg.AutoRestore.Used(ctx)
 	if used {
@@ -108,19 +108,19 @@ func (s *discovery) checkRestore() {
 	}
 }
 
-func (s *discovery) foundRestored() error {
+func (s *discovery) bootstrapRestored() error {
 	mgr, state := s.mgr, s.restore.state
 	s.restore.state = nil
 	defer s.endRestore()
 	err := mgr.awaitAllVoters()
 	if err == nil {
-		err = mgr.cfg.Dir.FoundRestored(kv.Member{ID: mgr.cfg.ID, Addr: mgr.Addr()}, state, mgr.cfg.AutoRestore.Install)
+		err = mgr.cfg.Dir.BootstrapRestored(kv.Member{ID: mgr.cfg.ID, Addr: mgr.Addr()}, state, mgr.cfg.AutoRestore.Install)
 	}
 	if err = errors.Join(err, mgr.cfg.Dir.Discard(state)); err != nil {
 		return fmt.Errorf("found the cluster with the data in the archive: %w", err)
 	}
 	s.confirm()
-	s.founded()
+	s.bootstrapped()
 	mgr.cfg.Logger.Info("founded a new cluster with the data in the archive; the others join it")
 	return nil
 }

@@ -152,7 +152,7 @@ func (mgr *Manager) self() *autopilot.LocalMember {
 		Members: datadir.Members(mgr.cfg.Node.Configuration())}}
 	m.PromisedClusterID = id.PromisedCluster
 	if m.Search == autopilot.ByList && m.Cluster == [16]byte{} {
-		m.ListClusterID = id.Foundable()
+		m.ListClusterID = id.CanBootstrap()
 	}
 	for i, x := range m.Members {
 		if x.Addr == datadir.LocalAddr { // a former single store has yet to record its address

@@ -40,13 +40,13 @@ func TestExpiryHasRoomSoonUnlessADiskIsFull(t *testing.T) {
 		q.budget.release(q.round.end(), 1)
 	}
 	measure(&q.budget, 40)
-	q.budget.hearPeers(7*mib, time.Now())
+	q.budget.recordPeers(7*mib, time.Now())
 	check("the first lease", 4*mib, true, false)
 	check("before the peers have reported that", 4*mib, false, true)
 	check("more than the peers have room for", 8*mib, false, false)
 	q.Exceeded.Store(true)
 	check("in a full store", 4*mib, false, false)
 	q.Exceeded.Store(false)
-	q.budget.hearPeers(mib, time.Now())
+	q.budget.recordPeers(mib, time.Now())
 	check("with a full peer", mib/2, false, false)
 }

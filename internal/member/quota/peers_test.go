@@ -62,13 +62,13 @@ func TestLeastRoom(t *testing.T) {
 
 func TestPeersLimitDiskOfUnknownSize(t *testing.T) {
 	var b budget
-	b.hearPeers(5*mib, time.Now())
+	b.recordPeers(5*mib, time.Now())
 	for _, deletes := range []bool{false, true} {
 		if ok, _ := b.reserveLocked(new(Reservation), needOf(mib, deletes)); !ok {
 			t.Errorf("refused; deletes: %v", deletes)
 		}
 	}
-	if b.hearPeers(0, time.Now().Add(2*measureEvery)); b.limit.active.Load() {
+	if b.recordPeers(0, time.Now().Add(2*measureEvery)); b.limit.active.Load() {
 		t.Error("the limit outlasts the leader's word that all have room")
 	}
 }
@@ -92,7 +92,7 @@ func TestDeletionsRespectFullestMember(t *testing.T) {
 		}
 	}
 	for range 100 { // a steady stream of deletions is never refused
-		b.hearPeers(5*mib, now)
+		b.recordPeers(5*mib, now)
 		want(6, true, false, false)
 		want(6, false, true, false)
 		want(3, true, true, false)
@@ -110,7 +110,7 @@ func TestPeersLimitEveryDeletion(t *testing.T) {
 		for range 2 {
 			now = now.Add(measureEvery)
 			b.agePeers(now)
-			b.hearPeers(5*mib, now)
+			b.recordPeers(5*mib, now)
 		}
 	}
 	pass()

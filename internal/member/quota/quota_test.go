@@ -61,17 +61,17 @@ func TestLeaderReportExpires(t *testing.T) {
 			}
 		}
 		at(0, false)
-		q.Hear(false)
+		q.SetOverQuota(false)
 		at(0, false)
-		q.Hear(true)
+		q.SetOverQuota(true)
 		at(0, true)
 		at(2*time.Second, true)
-		q.Hear(true) // the channel is full, but this must not block
+		q.SetOverQuota(true) // the channel is full, but this must not block
 		at(wordLasts-1, true)
 		at(1, false)
-		q.Hear(true)
+		q.SetOverQuota(true)
 		at(time.Second, true)
-		q.Hear(false)
+		q.SetOverQuota(false)
 		at(0, false)
 	})
 }

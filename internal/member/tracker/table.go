@@ -150,9 +150,9 @@ func (n *Table) Get(id string) Peer {
 	return p
 }
 
-// FoundAt records the address that a member has reported for itself. It returns true if that
+// RecordAddr records the address that a member has reported for itself. It returns true if that
 // address is new.
-func (n *Table) FoundAt(id, addr string) bool {
+func (n *Table) RecordAddr(id, addr string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	x := n.of(id)

@@ -70,7 +70,7 @@ func TestPeers(t *testing.T) {
 			t.Errorf("not forgotten in the next term: %+v", x)
 		}
 
-		if !p.FoundAt("b", "b:2") || p.FoundAt("b", "b:2") {
+		if !p.RecordAddr("b", "b:2") || p.RecordAddr("b", "b:2") {
 			t.Error("the same address was reported as new twice")
 		}
 		members := []kv.Member{{ID: "b"}, {ID: "c"}}

@@ -35,8 +35,8 @@ const SegmentBytes = 96 << 10
 // Cluster is an in-memory cluster. Members are numbered from 0. Methods that change a member must
 // all be called from the same goroutine. DB, At and Len may be called from any goroutine.
 type Cluster struct {
-	Net     *memnet.Network
-	Founded int // the first Founded members are in InitialCluster
+	Net          *memnet.Network
+	Bootstrapped int // the first Founded members are in InitialCluster
 	// With a Registry, all members have the same configuration: they join Name, and have Config.Voters = Founded.
 	Registry *Registry
 
@@ -101,7 +101,7 @@ func (m *Member) Host() string {
 
 // New creates a cluster of n founding members, all of which are down.
 func New(n int) *Cluster {
-	c := &Cluster{Net: memnet.New(), Founded: n, changed: make(chan struct{}, 1)}
+	c := &Cluster{Net: memnet.New(), Bootstrapped: n, changed: make(chan struct{}, 1)}
 	for range n {
 		c.Add()
 	}
@@ -172,9 +172,9 @@ func (c *Cluster) config(i int) (replkv.Config, hook.Edges) {
 		InsecurePeers: true, ElectionTimeout: ElectionTimeout}
 	edges := hook.Edges{FS: m.FS, SegmentBytes: SegmentBytes, Changed: c.changed}
 	if c.Registry != nil {
-		cfg.Addr, cfg.Join, cfg.Voters, edges.Names = "", []string{Name}, c.Founded, resolver{c.Registry, m.Addr}
-	} else if i < c.Founded {
-		for _, first := range c.Members[:c.Founded] {
+		cfg.Addr, cfg.Join, cfg.Voters, edges.Names = "", []string{Name}, c.Bootstrapped, resolver{c.Registry, m.Addr}
+	} else if i < c.Bootstrapped {
+		for _, first := range c.Members[:c.Bootstrapped] {
 			cfg.InitialCluster = append(cfg.InitialCluster, replkv.Member{ID: first.ID, Addr: first.Addr})
 		}
 	} else {
@@ -185,7 +185,7 @@ func (c *Cluster) config(i int) (replkv.Config, hook.Edges) {
 		}
 	}
 	// A test keeps its handles when it adds members, so the first member cannot restart with Join.
-	bridge.BootstrapOf(&cfg).FirstMemberAdmits = c.Founded == 1
+	bridge.BootstrapOf(&cfg).FirstMemberAdmits = c.Bootstrapped == 1
 	if c.Config != nil {
 		c.Config(i, &cfg)
 	}
@@ -314,7 +314,7 @@ func (c *Cluster) Start() error {
 	}
 	err := c.Await(c.Timeout(), func() bool {
 		leader, ok := c.LeaderNow()
-		return ok && !hook.Inspect(c.DB(leader)).Founding()
+		return ok && !hook.Inspect(c.DB(leader)).Bootstrapping()
 	})
 	if err := c.Ready(); err != nil {
 		return err

@@ -47,7 +47,7 @@ func (c *Cluster) idle() (index uint64, busy string) {
 		complete = complete && slices.ContainsFunc(up, func(i int) bool { return c.Members[i].ID == m.ID })
 	}
 	switch {
-	case complete && in.Founding():
+	case complete && in.Bootstrapping():
 		return 0, "the format has not been raised"
 	case lead.CommitIndex < lead.LastLogIndex:
 		return 0, "an entry has not been committed"

@@ -270,8 +270,8 @@ func TestLeaderOvertakesFounder(t *testing.T) {
 		b := &membucket.Bucket{}
 		draw(t, b, noon, "t: 1 2-4")
 		time.Sleep(time.Minute)
-		founder := &catalog.OwnerRecord{Timeline: "b", Origin: catalog.Origin{Timeline: "t", Point: archive.Point{Revision: 4}}}
-		if err := putOwnerRecord(t.Context(), &bucket{inner: b}, founder); err != nil {
+		initialMember := &catalog.OwnerRecord{Timeline: "b", Origin: catalog.Origin{Timeline: "t", Point: archive.Point{Revision: 4}}}
+		if err := putOwnerRecord(t.Context(), &bucket{inner: b}, initialMember); err != nil {
 			t.Fatal(err)
 		}
 		for _, successor := range []string{"b", ""} {

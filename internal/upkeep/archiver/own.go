@@ -162,7 +162,7 @@ func (u *Uploader) ownRecords(meta catalog.Metadata) []*catalog.OwnerRecord {
 func withoutLostClusters(meta catalog.Metadata, own []*catalog.OwnerRecord, lineage [16]byte, revision kv.Revision) []*catalog.OwnerRecord {
 	lost := map[string]bool{}
 	for _, c := range own {
-		if !c.Split && revision >= c.Origin.Revision+command.FoundingGap {
+		if !c.Split && revision >= c.Origin.Revision+command.BootstrapGap {
 			for _, o := range meta.Ancestry(c.Timeline) {
 				lost[o.Timeline] = true
 			}

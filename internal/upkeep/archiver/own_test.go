@@ -68,7 +68,7 @@ func TestLostClustersTimelineIsOwnOnlyIfThisClusterHasWrittenIt(t *testing.T) {
 			NewestRecord: map[string]*catalog.OwnerRecord{"parent": parent, "child": child},
 		}
 		var got []string
-		for _, c := range withoutLostClusters(meta, []*catalog.OwnerRecord{parent, child}, restored, command.FoundingGap) {
+		for _, c := range withoutLostClusters(meta, []*catalog.OwnerRecord{parent, child}, restored, command.BootstrapGap) {
 			got = append(got, c.Timeline)
 		}
 		if strings.Join(got, " ") != want {

@@ -226,8 +226,8 @@ func (u *Uploader) restoredRevision(own *catalog.OwnerRecord) kv.Revision {
 		return 0
 	}
 	st := u.cfg.State.State()
-	founded := own.Origin.Revision + command.FoundingGap // until its first command
-	return max(founded, kv.Revision(st.Clock.FirstRevision))
+	bootstrapped := own.Origin.Revision + command.BootstrapGap // until its first command
+	return max(bootstrapped, kv.Revision(st.Clock.FirstRevision))
 }
 
 // hasUploadedAll reports whether the objects of own's timeline have every write of a sealed member.

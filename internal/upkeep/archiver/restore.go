@@ -281,7 +281,7 @@ func (r *restore) executePlan(ctx context.Context, c *catalog.Catalog, p *catalo
 			r.markHistorical(ctx, c, p)
 		}
 		from := r.origin
-		out.Reach, out.Origin = r.revisionBound, func(founding []byte) ([]byte, error) { return json.Marshal(restoreRecord{from, founding}) }
+		out.Reach, out.Origin = r.revisionBound, func(firstEntry []byte) ([]byte, error) { return json.Marshal(restoreRecord{from, firstEntry}) }
 		return out, nil
 	})
 }

@@ -34,9 +34,9 @@ func (u *Uploader) loadRestoreRecord() (r restoreRecord) {
 // AutoRestored reports whether an automatic restore on this member has founded this state, and no person
 // has chosen its timeline. The state is then the last one of the same service, and not a backup of
 // any age.
-func (u *Uploader) AutoRestored(founded store.State) bool {
+func (u *Uploader) AutoRestored(bootstrapped store.State) bool {
 	o := u.loadRestoreRecord().Origin
-	return o.AutoRestored && o.FollowedTimeline == "" && u.cfg.Archive.Timeline == "" && founded.Revision == o.Revision+command.FoundingGap
+	return o.AutoRestored && o.FollowedTimeline == "" && u.cfg.Archive.Timeline == "" && bootstrapped.Revision == o.Revision+command.BootstrapGap
 }
 
 // logWithBootstrapEntry is a restored member's raft log plus one synthetic entry, which holds the
@@ -66,6 +66,6 @@ func (f logWithBootstrapEntry) GetLog(index uint64, l *raft.Log) error {
 	if err := f.logReader.GetLog(index+1, l); err != nil {
 		return err
 	}
-	*l = raft.Log{Index: index, Type: datadir.FoundingEntry, Data: f.BootstrapConfig, AppendedAt: l.AppendedAt}
+	*l = raft.Log{Index: index, Type: datadir.BootstrapEntry, Data: f.BootstrapConfig, AppendedAt: l.AppendedAt}
 	return nil
 }

@@ -69,7 +69,7 @@ type Report struct {
 // no more until it has polled the archive.
 func restoredFromOldData(st *store.State) bool {
 	c := &st.Clock
-	return st.Revision > command.FoundingGap && c.Running == c.Led
+	return st.Revision > command.BootstrapGap && c.Running == c.Led
 }
 
 // Report returns the archive's condition for the health check. It does not block.

@@ -83,7 +83,7 @@ func (c *comparer) agreed(ctx context.Context, generation uint64, why purpose, a
 		}
 	}
 	if a.corroborates() {
-		c.endTrial(generation)
+		c.endFirstCheck(generation)
 	}
 	open := openDispute(c.cfg.Dir.Dispute())
 	if a.unknown == "" && open == nil {

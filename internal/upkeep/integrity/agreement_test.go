@@ -33,13 +33,13 @@ func TestAgreement(t *testing.T) {
 			var answers []answer
 			for i, kind := range members {
 				m := answer{Peer: condition.Peer{Member: kv.Member{ID: string(rune('0' + i)), Nonvoter: kind == '_'}}, hashed: hashed{sum: "A"}}
-				switch m.Grade, m.Recorded = condition.Well, m.Recorded.Found(nil, ""); kind {
+				switch m.Grade, m.Recorded = condition.Well, m.Recorded.AfterVotes(nil, ""); kind {
 				case 'C':
 					m.Sources = []string{"0"}
 				case 'L':
 					m.unknown = errors.New("it lags")
 				case '-', '_':
-					m.hear(nil, errors.New("no answer"))
+					m.record(nil, errors.New("no answer"))
 				}
 				answers = append(answers, m)
 			}

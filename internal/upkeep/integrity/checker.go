@@ -68,8 +68,8 @@ type Peers interface {
 	Conditions(ctx context.Context) []condition.Peer
 	Compare(ctx context.Context, m kv.Member, req *peerpb.CompareRequest) (*peerpb.CompareResponse, error)
 	Received(ctx context.Context, id string) ([]byte, error)
-	// OnTrial reports whether this member's readiness waits for a comparison of its data.
-	OnTrial() bool
+	// FirstCheckPending reports whether this member's readiness waits for a comparison of its data.
+	FirstCheckPending() bool
 }
 
 // States fetches the states of other members. *transport.Transport implements it.
@@ -152,10 +152,10 @@ func (chk *Checker) Scrub(ctx context.Context) error { return chk.scrubs.now(ctx
 // and returns kv.ErrCorrupt if they differ.
 func (chk *Checker) Accept(ctx context.Context) error { return chk.compares.accept(ctx) }
 
-// Tried reports whether a new replica need not wait for a comparison of its state any longer. See
+// FirstCheckDone reports whether a new replica need not wait for a comparison of its state any longer. See
 // condition.Trial. While it is called and returns false, the comparison does not wait for members
 // that are down. It never blocks.
-func (chk *Checker) Tried() bool { return chk.compares.tried() }
+func (chk *Checker) FirstCheckDone() bool { return chk.compares.firstCheckDone() }
 
 // ScrubStatus never waits for the disk or the network, and neither do the other two.
 func (chk *Checker) ScrubStatus() ScrubStatus { return chk.scrubs.report() }
@@ -194,13 +194,13 @@ func (c *Config) allows(n timeouts.Multiple) time.Duration {
 	return n.Of(c.Busy.Allow(c.ElectionTimeout))
 }
 
-// hear records what the conditions of other members mean for this member's state.
-func (c *Config) hear(peers []condition.Peer) {
+// recordConditions records what the conditions of other members mean for this member's state.
+func (c *Config) recordConditions(peers []condition.Peer) {
 	err := c.Dir.MergeDispute(condition.Dispute{}) // repeats a write that has failed
 	for _, p := range peers {
-		err = errors.Join(err, c.Dir.HearSources(p.ID, p.Sources))
+		err = errors.Join(err, c.Dir.RecordSources(p.ID, p.Sources))
 		if p.Dispute != nil {
-			err = errors.Join(err, c.Dir.HearDispute())
+			err = errors.Join(err, c.Dir.RecordDispute())
 		}
 	}
 	c.Failing.Report(notRecorded, err)

@@ -49,7 +49,7 @@ type comparer struct {
 	// was complete.
 	chainUnknown, dataUnknown string
 	repeats                   repeats
-	trial                     trial
+	firstCheck                firstCheck
 }
 
 // repeats spaces out the comparisons of the data that a member begins by itself, until one passes.
@@ -126,7 +126,7 @@ func (c *comparer) run(ctx context.Context, tasks *sync.WaitGroup) {
 			tasks.Go(func() { c.data(ctx, toVerify) }) // the result is in the status
 		}
 		c.mu.Lock()
-		awaited := c.trial.awaited(c.cfg.ElectionTimeout)
+		awaited := c.firstCheck.awaited(c.cfg.ElectionTimeout)
 		c.mu.Unlock()
 		pause = timeouts.CompareChains
 		if awaited || r.problem != "" || c.report().Difference != nil {
@@ -137,7 +137,7 @@ func (c *comparer) run(ctx context.Context, tasks *sync.WaitGroup) {
 
 func (c *comparer) compareChains(ctx context.Context) *round {
 	r := c.compare(ctx, &peerpb.CompareRequest{Subject: peerpb.Subject_SUBJECT_CHAIN, Index: c.cfg.Dir.State.State().Index}, nil)
-	c.cfg.hear(r.peers())
+	c.cfg.recordConditions(r.peers())
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.chainUnknown, c.status.Others = r.unknown, r.problem
@@ -157,7 +157,7 @@ func (c *comparer) owesData(generation uint64, chains *round) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	incomplete := c.dataUnknown != "" && chains.unknown == ""
-	awaited := c.trial.advance(generation, condition.TrialOf(c.cfg.ID, chains.peers(), chains.dispute), c.cfg.allows(1))
+	awaited := c.firstCheck.advance(generation, condition.FirstCheckOf(c.cfg.ID, chains.peers(), chains.dispute), c.cfg.allows(1))
 	return (needed || incomplete || awaited) && len(c.busy) == 0 && c.repeats.begin(c.cfg.FSM.Generation(), c.cfg.ElectionTimeout)
 }
 
@@ -209,7 +209,7 @@ func (c *comparer) conclude(ctx context.Context, generation uint64, r *round, su
 	}
 	if r.majority == nil {
 		c.weigh(ctx, r) // before the verdict shows the dispute, because this member may be stopped for it
-		c.endTrial(generation)
+		c.endFirstCheck(generation)
 	}
 	c.mu.Lock()
 	if c.differences[subject] == nil {
@@ -282,7 +282,7 @@ func (c *comparer) serve(ctx context.Context, req *peerpb.CompareRequest) *peerp
 	}
 	switch {
 	case req.GetPassed() != nil:
-		c.hearPassed(req.GetPassed())
+		c.recordPassed(req.GetPassed())
 	case req.GetJudge():
 		generation := c.cfg.FSM.Generation()
 		if r := c.ask(ctx, sameSubject(req), nil); r.outvoted() {

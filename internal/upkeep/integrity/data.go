@@ -168,7 +168,7 @@ func (c *comparer) rest(ctx context.Context, w *itemWalk, slice *round, busy boo
 		wait.Pause(ctx, nil, slice.took)
 		return
 	}
-	if !busy && c.cfg.Peers.OnTrial() { // a rollout is waiting, and each member hashes on only one processor
+	if !busy && c.cfg.Peers.FirstCheckPending() { // a rollout is waiting, and each member hashes on only one processor
 		return
 	}
 	cost := slice.own.bytes + slice.own.items*itemCost

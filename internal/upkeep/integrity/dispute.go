@@ -74,7 +74,7 @@ func (c *comparer) weigh(ctx context.Context, r *round) {
 	d := r.dispute
 	switch {
 	case r.majority == nil:
-		d = d.Found(r.votes, r.finding)
+		d = d.AfterVotes(r.votes, r.finding)
 	case slices.ContainsFunc(r.answers, func(a answer) bool { return a.Grade == condition.Damaged && slices.Contains(r.majority, a.ID) }):
 		d = d.End(condition.Decided)
 	}

@@ -90,7 +90,7 @@ func (chk *Checker) fetch(ctx context.Context, from condition.Peer, generation u
 		if err := dir.Replace(from.ID, config, func() error { return dir.State.Replace(fresh) }); err != nil {
 			return err
 		}
-		chk.cfg.hear([]condition.Peer{from})
+		chk.cfg.recordConditions([]condition.Peer{from})
 		fsm.Replaced()
 		return nil
 	})

@@ -146,7 +146,7 @@ func (chk *Checker) situation(e *episode) *condition.Situation {
 // askPeers adds the table of peers to s.
 func (chk *Checker) askPeers(ctx context.Context, s *condition.Situation, e *episode) {
 	s.Peers = chk.cfg.Peers.Conditions(ctx)
-	chk.cfg.hear(s.Peers)
+	chk.cfg.recordConditions(s.Peers)
 	for i := range s.Peers {
 		s.Peers[i].Ready = s.Peers[i].Ready && !e.handOvers[s.Peers[i].ID].waits()
 	}

@@ -135,7 +135,7 @@ func (c *comparer) ask(ctx context.Context, req *peerpb.CompareRequest, skip []s
 			a.Grade, _ = c.cfg.Dir.Grade()
 			took, a.idle = time.Since(began), c.cfg.Demand.Idle()
 		default:
-			a.hear(c.cfg.Peers.Compare(ofPeers, m, req))
+			a.record(c.cfg.Peers.Compare(ofPeers, m, req))
 		}
 		return a
 	})
@@ -145,7 +145,7 @@ func (c *comparer) ask(ctx context.Context, req *peerpb.CompareRequest, skip []s
 	return r
 }
 
-func (a *answer) hear(resp *peerpb.CompareResponse, err error) {
+func (a *answer) record(resp *peerpb.CompareResponse, err error) {
 	a.Err, a.unknown = err, err
 	if err != nil {
 		return

@@ -106,8 +106,8 @@ func (c *comparer) announcePassed(ctx context.Context, a *agreement) {
 	})
 }
 
-// hearPassed takes in another member's announcePassed.
-func (c *comparer) hearPassed(p *peerpb.Passed) {
+// recordPassed takes in another member's announcePassed.
+func (c *comparer) recordPassed(p *peerpb.Passed) {
 	if !c.undoubted() {
 		return
 	}

@@ -18,8 +18,8 @@ type Page struct {
 	KeysOnly bool
 }
 
-// Found is a page of a range.
-type Found struct {
+// CachedPage is a page of a range.
+type CachedPage struct {
 	Items    []kv.Item
 	Revision kv.Revision // at which it was read
 	More     bool        // whether the range may have more items
@@ -31,28 +31,28 @@ const maxIdleSteps = 64
 
 // ScanCached returns a page of r without reading from the disk. ok is false if the answer is not in
 // memory, has a value above maxValue bytes, or the revision is outside the history. The caller owns the items.
-func (x *Index) ScanCached(r kv.Range, p Page, maxValue int) (_ Found, ok bool) {
+func (x *Index) ScanCached(r kv.Range, p Page, maxValue int) (_ CachedPage, ok bool) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	p.Revision = cmp.Or(p.Revision, x.mu.state.Revision)
 	if !x.mu.state.has(p.Revision) {
-		return Found{}, false
+		return CachedPage{}, false
 	}
 	if key, single := r.Single(); single {
 		item, ok, err := x.getCachedLocked(key, uint64(p.Revision), p.KeysOnly, maxValue)
 		if ok && err == nil {
-			return Found{Items: []kv.Item{item}, Revision: p.Revision}, true
+			return CachedPage{Items: []kv.Item{item}, Revision: p.Revision}, true
 		}
 		if ok {
-			return Found{Revision: p.Revision}, true
+			return CachedPage{Revision: p.Revision}, true
 		}
 	}
 	// Nothing is copied until the whole page is known to be there.
 	refs, more, ok := x.mu.collect(make([]reference, 0, 128), row.SpanOf(r.Bounds()), p, maxValue)
 	if !ok {
-		return Found{}, false
+		return CachedPage{}, false
 	}
-	return Found{Items: x.mu.items(refs, p.KeysOnly), Revision: p.Revision, More: more}, true
+	return CachedPage{Items: x.mu.items(refs, p.KeysOnly), Revision: p.Revision, More: more}, true
 }
 
 // collect appends the records of a page to the empty slice refs.

@@ -31,7 +31,7 @@ func (s *site) recreate() {
 		}
 		s.ledger.reset()
 		s.mishaps.forget()
-		s.killAt(pick(s.dice, s.anyMoment(), atFounding, atFounding))
+		s.killAt(pick(s.dice, s.anyMoment(), atBootstrap, atBootstrap))
 		s.resume(pick(s.dice, 100*ms, 5*second))
 		s.startClient()
 		s.settle()

@@ -28,16 +28,16 @@ type moment struct {
 }
 
 var (
-	atStart    = moment{regexp.MustCompile(`^start`), 3, false}
-	atFounding = moment{regexp.MustCompile(`^log: (founded|new leader)`), 3, true}
-	moments    = []moment{
+	atStart     = moment{regexp.MustCompile(`^start`), 3, false}
+	atBootstrap = moment{regexp.MustCompile(`^log: (founded|new leader)`), 3, true}
+	moments     = []moment{
 		atStart,
 		atStart,
 		{regexp.MustCompile(`^(put|get|list|delete) `), 25, false},
 		{regexp.MustCompile(`^(put|delete) timelines/|^(put|delete) .*\.base`), 4, false},
 		{regexp.MustCompile(`^get .*(/log/|\.base)|^log: restored`), 3, false},
 		{regexp.MustCompile(`^log: `), 25, false},
-		atFounding,
+		atBootstrap,
 		{regexp.MustCompile(`^log: (joined the cluster|member admitted|receiving the state|snapshot installed)`), 3, true},
 		{regexp.MustCompile(`^log: (members changed|new leader)`), 8, true},
 	}

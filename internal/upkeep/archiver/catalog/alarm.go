@@ -90,8 +90,8 @@ func (c *Catalog) retireArguments(own string, branches []string) string {
 // own is the timeline of such a cluster, it returns the newest branch that had ended before own
 // began. Otherwise it returns "".
 func (c *Catalog) branchLostBefore(own *TimelineObjects) (name string) {
-	if own.Origin.Timeline != "" || own.newestRevision() >= command.FoundingGap || len(own.Objects()) == 0 {
-		// Each restore raises the revision by at least FoundingGap, so a revision that high shows
+	if own.Origin.Timeline != "" || own.newestRevision() >= command.BootstrapGap || len(own.Objects()) == 0 {
+		// Each restore raises the revision by at least BootstrapGap, so a revision that high shows
 		// that the cluster was restored.
 		return ""
 	}

@@ -11,7 +11,7 @@ import (
 // if clocks are wrong.
 func (c *Catalog) RevisionUpperBound(now time.Time) datadir.Reach {
 	highest := datadir.Reach{Millis: now.UnixMilli()}
-	note := func(r datadir.Reach) { highest.Revision = max(highest.Revision, r.Founded().At(now).Revision) }
+	note := func(r datadir.Reach) { highest.Revision = max(highest.Revision, r.Bootstrapped().At(now).Revision) }
 	for _, record := range c.Metadata.Records {
 		if record.RevisionBound.Revision != 0 {
 			note(record.RevisionBound)

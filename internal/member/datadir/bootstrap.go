@@ -20,7 +20,7 @@ import (
 // Restore creates the directory for a member of a new cluster from a backup. It returns a
 // description of that backup.
 func Restore(ctx context.Context, cfg Config, r io.Reader) (store.StreamInfo, error) {
-	return cfg.found(func(dir string, o store.Options) (*store.Store, store.StreamInfo, error) {
+	return cfg.bootstrap(func(dir string, o store.Options) (*store.Store, store.StreamInfo, error) {
 		return store.Restore(dir, o, &ctxReader{ctx, r})
 	})
 }
@@ -31,7 +31,7 @@ func Import(ctx context.Context, cfg Config, seed store.Seed) (store.StreamInfo,
 	if len(cfg.First) > 1 {
 		return store.StreamInfo{}, fmt.Errorf("%w: InitialCluster must contain only this member; the others can join later", kv.ErrInvalidConfig)
 	}
-	return cfg.found(func(dir string, o store.Options) (*store.Store, store.StreamInfo, error) {
+	return cfg.bootstrap(func(dir string, o store.Options) (*store.Store, store.StreamInfo, error) {
 		s, err := store.OpenSeeded(ctx, dir, o, seed)
 		if err != nil {
 			return nil, store.StreamInfo{}, err
@@ -50,7 +50,7 @@ func Import(ctx context.Context, cfg Config, seed store.Seed) (store.StreamInfo,
 //
 // If check is not nil and returns an error, Recover discards the copy and returns that error.
 func Recover(ctx context.Context, cfg Config, from string, check func(Survivor) error) (store.StreamInfo, error) {
-	return cfg.found(func(dir string, o store.Options) (*store.Store, store.StreamInfo, error) {
+	return cfg.bootstrap(func(dir string, o store.Options) (*store.Store, store.StreamInfo, error) {
 		d, err := cfg.openStopped(from)
 		if err != nil {
 			return nil, store.StreamInfo{}, fmt.Errorf("%s: %w", from, err)
@@ -75,8 +75,8 @@ func Recover(ctx context.Context, cfg Config, from string, check func(Survivor) 
 type Rebuilt struct {
 	State  *store.Store
 	Source store.StreamInfo // the backup that State began with
-	// Origin returns the result of Dir.Origin, given the data of the new cluster's FoundingEntry.
-	Origin func(founding []byte) ([]byte, error)
+	// Origin returns the result of Dir.Origin, given the data of the new cluster's BootstrapEntry.
+	Origin func(firstEntry []byte) ([]byte, error)
 	Reach  Reach // of all clusters in the archive
 }
 
@@ -85,7 +85,7 @@ type Build func(dir string, o store.Options) (Rebuilt, error)
 
 // Rebuild is like Restore, but build creates the state.
 func (c *Config) Rebuild(build Build) error {
-	_, err := c.found(func(dir string, o store.Options) (*store.Store, store.StreamInfo, error) {
+	_, err := c.bootstrap(func(dir string, o store.Options) (*store.Store, store.StreamInfo, error) {
 		r, err := build(dir, o)
 		if err == nil {
 			r.Source.State = r.State.State()
@@ -135,8 +135,8 @@ func (c *ctxReader) Read(p []byte) (int, error) {
 // fill creates a state in dir, and returns it together with a description of its source.
 type fill func(dir string, o store.Options) (*store.Store, store.StreamInfo, error)
 
-// found creates a directory with a state provided by f.
-func (c *Config) found(f fill) (info store.StreamInfo, err error) {
+// bootstrap creates a directory with a state provided by f.
+func (c *Config) bootstrap(f fill) (info store.StreamInfo, err error) {
 	if len(c.Join) > 0 || len(c.First) == 0 {
 		return info, fmt.Errorf("%w: if Addr is set, set Peers or InitialCluster to the members of the new cluster and leave Join empty", kv.ErrInvalidConfig)
 	}
@@ -155,20 +155,20 @@ func (c *Config) found(f fill) (info store.StreamInfo, err error) {
 	if err := c.adopt(); err != nil {
 		return info, err
 	}
-	if err := c.beginFounding(); err != nil {
+	if err := c.beginBootstrap(); err != nil {
 		return info, err
 	}
 	if info, err = c.make(f); err != nil {
 		return info, errors.Join(err, c.discard())
 	}
-	if err := c.remove(foundingName); err != nil { // once there is an identity, foundingName has no effect
-		c.Logger.Warn("could not delete a file", "name", c.path(foundingName), "error", err)
+	if err := c.remove(bootstrapName); err != nil { // once there is an identity, bootstrapName has no effect
+		c.Logger.Warn("could not delete a file", "name", c.path(bootstrapName), "error", err)
 	}
 	return info, nil
 }
 
-// beginFounding checks that the directory is empty, and marks it as incomplete.
-func (c *Config) beginFounding() error {
+// beginBootstrap checks that the directory is empty, and marks it as incomplete.
+func (c *Config) beginBootstrap() error {
 	if owner, _ := ReadOwner(c.FS, c.Dir); owner.Abandoned { // an unreadable identity is refused below, like any other file
 		if err := c.clearAbandoned(); err != nil {
 			return err
@@ -178,7 +178,7 @@ func (c *Config) beginFounding() error {
 	if err != nil {
 		return err
 	}
-	if slices.Contains(names, foundingName) && !slices.Contains(names, identityName) {
+	if slices.Contains(names, bootstrapName) && !slices.Contains(names, identityName) {
 		if err := c.discard(); err != nil { // left behind by an earlier call that did not finish
 			return err
 		}
@@ -189,10 +189,10 @@ func (c *Config) beginFounding() error {
 	if n := obstacle(names); n != "" {
 		return fmt.Errorf("%w: directory %s contains %q, but must be empty: choose another Dir (--dir), or move this one away", kv.ErrInvalidConfig, c.Dir, n)
 	}
-	return disk.Mark(c.FS, c.path(foundingName))
+	return disk.Mark(c.FS, c.path(bootstrapName))
 }
 
-// discard deletes everything that was created, with foundingName last.
+// discard deletes everything that was created, with bootstrapName last.
 func (c *Config) discard() error {
 	// Delete the identity first, and sync, because the directory counts as complete as long as the
 	// identity exists.
@@ -204,7 +204,7 @@ func (c *Config) discard() error {
 			return err
 		}
 	}
-	return errors.Join(disk.SyncDir(c.FS, c.Dir), c.remove(foundingName))
+	return errors.Join(disk.SyncDir(c.FS, c.Dir), c.remove(bootstrapName))
 }
 
 func (c *Config) remove(name string) error {
@@ -218,7 +218,7 @@ func (c *Config) make(f fill) (info store.StreamInfo, err error) {
 		return info, err
 	}
 	if _, err = DecodeConfiguration(info.Config); err == nil {
-		err = c.foundState(s, c.First)
+		err = c.bootstrapState(s, c.First)
 	}
 	st := s.State()
 	if err = errors.Join(err, s.Close()); err != nil {
@@ -230,19 +230,19 @@ func (c *Config) make(f fill) (info store.StreamInfo, err error) {
 	return info, c.makeIdentity(info, st) // last, when everything else is durable
 }
 
-// foundState makes s the state of a new cluster.
+// bootstrapState makes s the state of a new cluster.
 //
 // A founding below format 4 has a fixed revision, which a second restore of the same data would
 // repeat. So such a state is raised first. Later formats rise through the log instead, because
 // archives replay their foundings.
-func (c *Config) foundState(s *store.Store, members []kv.Member) error {
+func (c *Config) bootstrapState(s *store.Store, members []kv.Member) error {
 	if s.State().Format() < command.Format4 {
 		if err := s.Raise(c.ServedFormat); err != nil {
 			return err
 		}
 	}
 	first := firstConfiguration(members)
-	return s.Found(raft.EncodeConfiguration(first), refs(first))
+	return s.Bootstrap(raft.EncodeConfiguration(first), refs(first))
 }
 
 // makeLog creates an empty log with the given term, as if a snapshot had just been installed.

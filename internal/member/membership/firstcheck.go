@@ -19,8 +19,8 @@ import (
 // independent member is enough, because a dead voter must not stall the rollout. A dispute ends this
 // wait, and the gate then holds a new replica until the dispute has ended.
 
-// ErrOnTrial is why a new replica is not ready during that time.
-var ErrOnTrial = errors.New("its data has not been compared with that of an independent member yet")
+// ErrFirstCheckPending is why a new replica is not ready during that time.
+var ErrFirstCheckPending = errors.New("its data has not been compared with that of an independent member yet")
 
 // awaitsFirstCheck reports whether readiness waits for the first consistency check. Once it has
 // stopped waiting, it never does again.
@@ -35,9 +35,9 @@ func (t *gate) awaitsFirstCheck() bool {
 		return true
 	case !t.succeeds():
 		return false
-	case mgr.cfg.Tried():
+	case mgr.cfg.FirstCheckDone():
 	case autopilot.FirstCheckTimedOut(time.Now(), s.Registered, mgr.cfg.Dir.Copied()):
-		mgr.cfg.Logger.Warn("this replica stops waiting, although "+ErrOnTrial.Error(), "after", autopilot.FirstCheckTimeout)
+		mgr.cfg.Logger.Warn("this replica stops waiting, although "+ErrFirstCheckPending.Error(), "after", autopilot.FirstCheckTimeout)
 	default:
 		return true
 	}
@@ -45,12 +45,12 @@ func (t *gate) awaitsFirstCheck() bool {
 	return false
 }
 
-// OnTrial reports whether this member's readiness waits for its first consistency check.
-func (mgr *Manager) OnTrial() bool { return mgr.gate.awaitsFirstCheck() }
+// FirstCheckPending reports whether this member's readiness waits for its first consistency check.
+func (mgr *Manager) FirstCheckPending() bool { return mgr.gate.awaitsFirstCheck() }
 
-// AwaitTrial waits until OnTrial is false.
-func (mgr *Manager) AwaitTrial(ctx context.Context) error {
-	for mgr.OnTrial() {
+// AwaitFirstCheck waits until FirstCheckPending is false.
+func (mgr *Manager) AwaitFirstCheck(ctx context.Context) error {
+	for mgr.FirstCheckPending() {
 		if err := cmp.Or(wait.Pause(ctx, mgr.cfg.Ctx.Done(), mgr.takes(timeouts.PollWaiting)), context.Cause(mgr.cfg.Ctx)); err != nil {
 			return err
 		}
