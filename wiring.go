@@ -26,8 +26,8 @@ import (
 	"github.com/replkv/replkv/internal/member/write"
 	"github.com/replkv/replkv/internal/rpc/audit"
 	"github.com/replkv/replkv/internal/rpc/peerlist"
+	"github.com/replkv/replkv/internal/serve/budget"
 	"github.com/replkv/replkv/internal/serve/gate"
-	"github.com/replkv/replkv/internal/serve/room"
 	"github.com/replkv/replkv/internal/upkeep/archiver"
 	"github.com/replkv/replkv/internal/upkeep/certificate"
 	"github.com/replkv/replkv/internal/upkeep/compactor"
@@ -178,8 +178,8 @@ func (db *DB) createParts(start archiveStart) {
 	db.writer = db.newWriter()
 	db.watches = db.newWatches()
 	remote := db.cfg.remoteSizes()
-	db.uploads = room.New(room.Config{Bytes: remote.Uploads, SlowBytes: remote.SlowUploads})
-	db.answers = room.New(room.Config{Bytes: remote.Answers, SlowBytes: remote.SlowAnswers})
+	db.uploads = budget.New(budget.Config{Bytes: remote.Uploads, SlowBytes: remote.SlowUploads})
+	db.answers = budget.New(budget.Config{Bytes: remote.Answers, SlowBytes: remote.SlowAnswers})
 	db.uploader = db.newUploader(start)
 	demand := &transfer.Demand{ // transfers and comparisons slow down while callers are busy
 		Calls:   db.callCount,

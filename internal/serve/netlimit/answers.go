@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/replkv/replkv/internal/serve/room"
+	"github.com/replkv/replkv/internal/serve/budget"
 )
 
 // This file lets large answers take turns. A handler takes room for its next message before gRPC
@@ -29,12 +29,12 @@ const (
 // Answers takes room for the messages of one call. Its zero value has no limit.
 type Answers struct {
 	call *call
-	room *room.Room
+	room *budget.Semaphore
 }
 
 // AnswersOf returns the Answers of a handler's call. They have no limit unless its connection is
 // from a Listener. r may be nil.
-func AnswersOf(ctx context.Context, r *room.Room) Answers {
+func AnswersOf(ctx context.Context, r *budget.Semaphore) Answers {
 	if r == nil {
 		return Answers{}
 	}
@@ -48,7 +48,7 @@ func (a Answers) Limited() bool { return a.call != nil }
 func (a Answers) Waiting() bool { return a.call != nil && a.call.conn.awaiting.Load() > 0 }
 
 // hold returns the room of the call's next message.
-func (a Answers) hold() *room.Hold {
+func (a Answers) hold() *budget.Hold {
 	if a.call == nil || a.call.ended.Load() {
 		return nil
 	}
@@ -92,7 +92,7 @@ func (a Answers) AwaitAlive(ctx context.Context, n int, period time.Duration, al
 	granted := make(chan error, 1)
 	go func() {
 		err := hold.Await(ctx, int(bufferBytes(int64(n))))
-		hold.Watch(answerStall, func(room.Demand) { hold.Forfeit() }) // alive may be waiting for the client
+		hold.Watch(answerStall, func(budget.Demand) { hold.Forfeit() }) // alive may be waiting for the client
 		granted <- err
 	}()
 	for {
@@ -150,7 +150,7 @@ func (c *call) handOver(n int64) {
 		return
 	}
 	began := conn.owner.now()
-	hold.Watch(answerCheck, func(demand room.Demand) {
+	hold.Watch(answerCheck, func(demand budget.Demand) {
 		stall := answerStall
 		if demand.Own {
 			stall = ownStall
@@ -161,7 +161,7 @@ func (c *call) handOver(n int64) {
 			return
 		}
 		// All stalled answers go together. The first bytes of each new answer would pass for their progress.
-		conn.outgoing.release(func(a *answer) bool { return a.began <= since }, (*room.Hold).Forfeit)
+		conn.outgoing.release(func(a *answer) bool { return a.began <= since }, (*budget.Hold).Forfeit)
 	})
 	conn.outgoing.change(func(o *outgoing) {
 		if o.closed {

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/replkv/replkv/internal/serve/room"
+	"github.com/replkv/replkv/internal/serve/budget"
 )
 
 // This file follows a connection's writes, to learn when its large answers have left the memory.
@@ -29,7 +29,7 @@ type outgoing struct {
 // answer is a message that holds room.
 type answer struct {
 	call  *call
-	hold  *room.Hold
+	hold  *budget.Hold
 	began int64
 	left  int64 // bytes that have not been written
 }
@@ -91,7 +91,7 @@ func (o *outgoing) advance(l *Listener, n int64) {
 }
 
 // release gives back the room of the answers that match, by calling free.
-func (o *outgoing) release(match func(*answer) bool, free func(*room.Hold)) {
+func (o *outgoing) release(match func(*answer) bool, free func(*budget.Hold)) {
 	if !o.busy.Load() {
 		return
 	}
@@ -109,5 +109,5 @@ func (o *outgoing) release(match func(*answer) bool, free func(*room.Hold)) {
 // close gives back the room of all answers, including later ones.
 func (o *outgoing) close() {
 	o.change(func(o *outgoing) { o.closed = true })
-	o.release(func(*answer) bool { return true }, (*room.Hold).Release)
+	o.release(func(*answer) bool { return true }, (*budget.Hold).Release)
 }

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/replkv/replkv/internal/serve/room"
+	"github.com/replkv/replkv/internal/serve/budget"
 )
 
 // This file lets large requests wait in their clients. gRPC takes a whole request into memory before
@@ -34,7 +34,7 @@ const (
 
 // HoldUpload waits for room for a request of n bytes, and keeps it until ctx is done or the client
 // has stalled. It passes each change to report. Without a Listener, it grants the request at once.
-func HoldUpload(ctx context.Context, r *room.Room, n int, report func(UploadState) error) error {
+func HoldUpload(ctx context.Context, r *budget.Semaphore, n int, report func(UploadState) error) error {
 	call := callOf(ctx)
 	if call == nil || r == nil {
 		return report(Granted)
@@ -52,7 +52,7 @@ func HoldUpload(ctx context.Context, r *room.Room, n int, report func(UploadStat
 	}
 	u := &upload{conn: c, seen: c.unfinished.size()}
 	u.active.Store(c.owner.now())
-	hold.Watch(uploadCheck, func(room.Demand) {
+	hold.Watch(uploadCheck, func(budget.Demand) {
 		switch {
 		case c.largeRequests.Load() > 0:
 		case u.still() >= uploadStall:
@@ -113,7 +113,7 @@ func (u *upload) still() time.Duration {
 
 // AnnounceAbove returns the size above which the client of a call should announce its requests, or 0
 // for the usual size. If each connection sends that much without asking, they take twice the room.
-func AnnounceAbove(ctx context.Context, r *room.Room) int {
+func AnnounceAbove(ctx context.Context, r *budget.Semaphore) int {
 	const minimum, usual = 32 << 10, 128 << 10
 	call := callOf(ctx)
 	if call == nil || r == nil {

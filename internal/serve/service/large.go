@@ -7,8 +7,8 @@ import (
 	"github.com/replkv/replkv/internal/base/hint"
 	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/internal/member/session"
+	"github.com/replkv/replkv/internal/serve/budget"
 	"github.com/replkv/replkv/internal/serve/netlimit"
-	"github.com/replkv/replkv/internal/serve/room"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -17,7 +17,7 @@ import (
 // of rights and the audit log, so those see each call once.
 type withRoom struct {
 	Backend
-	answers *room.Room
+	answers *budget.Semaphore
 }
 
 func itemBytes(item *kv.Item) int { return len(item.Key) + len(item.Value) }
@@ -154,11 +154,11 @@ func (s *scanRest) yield(items iter.Seq2[kv.Item, error], yield func(kv.Item, er
 		}
 		if s.opts.Limit == 1 { // a cancellation frees the room of a large item only while the handler runs
 			s.full = true
-			return 0, n > room.Medium
+			return 0, n > budget.Medium
 		}
 		s.opts.Limit = max(0, s.opts.Limit-1)
 		last = item.Key
-		if n > room.Medium {
+		if n > budget.Medium {
 			more = true
 			break
 		}

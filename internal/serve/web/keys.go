@@ -10,7 +10,7 @@ import (
 
 	replkvv1 "github.com/replkv/replkv/api/replkv/v1"
 	"github.com/replkv/replkv/internal/base/hint"
-	"github.com/replkv/replkv/internal/serve/room"
+	"github.com/replkv/replkv/internal/serve/budget"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -75,7 +75,7 @@ func (c *call) delete(req request) error {
 }
 
 // readBody waits for room before it reads a large body, which stays in the network meanwhile.
-func (c *call) readBody(hold *room.Hold) ([]byte, error) {
+func (c *call) readBody(hold *budget.Hold) ([]byte, error) {
 	if c.r.Body == nil { // the request is from http.NewRequest
 		return nil, nil
 	}
@@ -85,7 +85,7 @@ func (c *call) readBody(hold *room.Hold) ([]byte, error) {
 	var body bytes.Buffer
 	size := int(c.r.ContentLength)
 	if size < 0 { // it comes in chunks, and is probably small
-		if err := c.readUpTo(&body, c.r.Body, room.Small); err != nil || body.Len() <= room.Small {
+		if err := c.readUpTo(&body, c.r.Body, budget.Small); err != nil || body.Len() <= budget.Small {
 			return body.Bytes(), err
 		}
 		size = c.ValueBytes
@@ -157,8 +157,8 @@ func (c *call) skipBody() {
 		return
 	}
 	var err error
-	for skipped := 0; err == nil && skipped < maxSkipped; skipped += room.Small {
-		_, err = io.CopyN(io.Discard, c.r.Body, room.Small)
+	for skipped := 0; err == nil && skipped < maxSkipped; skipped += budget.Small {
+		_, err = io.CopyN(io.Discard, c.r.Body, budget.Small)
 		c.link.received()
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/replkv/replkv/internal/base/hint"
 	"github.com/replkv/replkv/internal/rpc/audit"
-	"github.com/replkv/replkv/internal/serve/room"
+	"github.com/replkv/replkv/internal/serve/budget"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -47,7 +47,7 @@ func (c *call) list(req request) error {
 }
 
 // scan returns a page, or else how much room it needs for that.
-func (c *call) scan(from cursor, hold *room.Hold) (p page, need int, _ error) {
+func (c *call) scan(from cursor, hold *budget.Hold) (p page, need int, _ error) {
 	opts := []kv.ScanOption{kv.Limit(pageItems + 1), kv.ReadAt(&p.revision)}
 	if from.revision != 0 {
 		opts = append(opts, kv.AtRevision(from.revision))
@@ -69,8 +69,8 @@ func (c *call) scan(from cursor, hold *room.Hold) (p page, need int, _ error) {
 		case hold.Cover(size):
 			slot.Release()
 			p.items = append(p.items, item)
-		case size <= room.Medium:
-			return page{}, room.Medium, nil
+		case size <= budget.Medium:
+			return page{}, budget.Medium, nil
 		default:
 			return page{}, max(size, pageBytes), nil
 		}

@@ -14,8 +14,8 @@ import (
 
 	"github.com/replkv/replkv/internal/base/input"
 	"github.com/replkv/replkv/internal/base/wait"
+	"github.com/replkv/replkv/internal/serve/budget"
 	"github.com/replkv/replkv/internal/serve/netlimit"
-	"github.com/replkv/replkv/internal/serve/room"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -123,7 +123,7 @@ func (e errorLog) Write(line []byte) (int, error) {
 
 // limits are shared by the connections of a Port.
 type limits struct {
-	uploads, answers *room.Room
+	uploads, answers *budget.Semaphore
 	polls            wait.Slots // fewer than the connections, or else each new one would close that of another list that waits
 }
 
@@ -158,8 +158,8 @@ type link struct {
 	tcp    *net.TCPConn // nil for other networks
 	forget func()       // see Port.Track
 
-	uploader   room.Client
-	downloader room.Client
+	uploader   budget.Client
+	downloader budget.Client
 }
 
 type linkKey struct{}

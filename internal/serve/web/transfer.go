@@ -4,7 +4,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/replkv/replkv/internal/serve/room"
+	"github.com/replkv/replkv/internal/serve/budget"
 )
 
 // This file limits the memory of large values on the store's own port. HTTP/1 says how large a
@@ -23,23 +23,23 @@ const (
 // newRoom returns the room for uploads or for answers, for a store with this budget of memory. It
 // limits the waiting requests too, because each keeps its connection. That takes about 100 KiB, and
 // for an upload as much again in the kernel.
-func newRoom(budget int64) *room.Room {
-	bytes := int(min(max(budget/16, 4<<20), 64<<20))
-	return room.New(room.Config{
+func newRoom(memory int64) *budget.Semaphore {
+	bytes := int(min(max(memory/16, 4<<20), 64<<20))
+	return budget.New(budget.Config{
 		Bytes:      bytes,
 		MaxWaiting: 24 * bytes >> 20,
 		MaxWait:    maxWait,
 	})
 }
 
-func (l *link) forUpload() *room.Hold {
+func (l *link) forUpload() *budget.Hold {
 	if l == nil {
 		return nil
 	}
 	return l.uploads.Hold(&l.uploader)
 }
 
-func (l *link) forAnswer() *room.Hold {
+func (l *link) forAnswer() *budget.Hold {
 	if l == nil {
 		return nil
 	}
@@ -49,19 +49,19 @@ func (l *link) forAnswer() *room.Hold {
 // transfer watches the progress of a client that holds room.
 type transfer struct {
 	link *link
-	hold *room.Hold
+	hold *budget.Hold
 	io   func([]byte) (int, error)
 	due  int // how many bytes the client must move to get more time
 }
 
-func (l *link) reader(hold *room.Hold, r io.Reader) io.Reader {
+func (l *link) reader(hold *budget.Hold, r io.Reader) io.Reader {
 	if l == nil {
 		return r
 	}
 	return &transfer{link: l, hold: hold, io: r.Read}
 }
 
-func (l *link) writer(hold *room.Hold, w io.Writer) io.Writer {
+func (l *link) writer(hold *budget.Hold, w io.Writer) io.Writer {
 	if l == nil {
 		return w
 	}
@@ -69,7 +69,7 @@ func (l *link) writer(hold *room.Hold, w io.Writer) io.Writer {
 }
 
 // evict closes the connection, because HTTP/1 has no other way to free the memory of a request.
-func (t *transfer) evict(room.Demand) {
+func (t *transfer) evict(budget.Demand) {
 	t.hold.Forfeit()
 	t.link.reset()
 }

@@ -25,7 +25,7 @@ import (
 	"github.com/replkv/replkv/internal/base/hint"
 	"github.com/replkv/replkv/internal/rpc/audit"
 	"github.com/replkv/replkv/internal/rpc/wire"
-	"github.com/replkv/replkv/internal/serve/room"
+	"github.com/replkv/replkv/internal/serve/budget"
 	"github.com/replkv/replkv/internal/serve/service"
 	"github.com/replkv/replkv/kv"
 )
@@ -61,7 +61,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c := &call{Handler: h, ctx: ctx, w: w, r: r, link: linkOf(ctx)}
 	switch err := c.serve(); err {
 	case nil:
-	case room.ErrFull, errManyPolls, errLargeHead:
+	case budget.ErrFull, errManyPolls, errLargeHead:
 		w.Header().Set("Connection", "close") // which frees its memory for others
 		fail(w, err)
 	default:

@@ -1,4 +1,4 @@
-package room
+package budget
 
 import (
 	"context"
@@ -11,7 +11,7 @@ const maxRecent = 8 * time.Second
 // Hold is one transfer's share of a Room. One goroutine at a time may enlarge it, and any may
 // release it. A nil *Hold has no limit.
 type Hold struct {
-	room     *Room
+	room     *Semaphore
 	client   *Client
 	deadline time.Time // for all its waits together
 
@@ -32,10 +32,10 @@ type Demand struct {
 }
 
 // Hold returns an empty Hold for a transfer of c.
-func (r *Room) Hold(c *Client) *Hold { return &Hold{room: r, client: c} }
+func (r *Semaphore) Hold(c *Client) *Hold { return &Hold{room: r, client: c} }
 
 // counted returns how much room n bytes need.
-func (r *Room) counted(n int) int {
+func (r *Semaphore) counted(n int) int {
 	if n <= Small {
 		return 0
 	}

@@ -1,4 +1,4 @@
-// Package room is the semaphore that limits the memory of large values on their way from and to
+// Package budget is the semaphore that limits the memory of large values on their way from and to
 // remote clients, over HTTP and over gRPC. Room is a number of bytes, and a Hold is one transfer's
 // share of them.
 //
@@ -20,7 +20,7 @@
 //
 // A transfer that would probably miss its deadline goes last. Otherwise a queue that is longer than
 // the deadlines would give all room to transfers that then fail.
-package room
+package budget
 
 import (
 	"cmp"
@@ -59,8 +59,8 @@ type Config struct {
 	MaxWait    time.Duration
 }
 
-// Room is the memory for uploads, or for answers.
-type Room struct {
+// Semaphore is the memory for uploads, or for answers.
+type Semaphore struct {
 	cfg Config
 
 	mu      sync.Mutex // protects the fields below, and those of each Hold and Client
@@ -110,9 +110,9 @@ const (
 )
 
 // New returns an empty Room.
-func New(cfg Config) *Room {
+func New(cfg Config) *Semaphore {
 	express := min(max(cfg.Bytes/4, 3<<20), cfg.Bytes/2, 16<<20)
-	return &Room{
+	return &Semaphore{
 		cfg:     cfg,
 		medium:  lane{size: cfg.Bytes / 2, free: cfg.Bytes / 2},
 		large:   lane{size: cfg.Bytes, free: cfg.Bytes},
@@ -122,10 +122,10 @@ func New(cfg Config) *Room {
 }
 
 // Bytes returns Config.Bytes.
-func (r *Room) Bytes() int { return r.cfg.Bytes }
+func (r *Semaphore) Bytes() int { return r.cfg.Bytes }
 
 // home returns the lane for a transfer of n bytes.
-func (r *Room) home(n int) *lane {
+func (r *Semaphore) home(n int) *lane {
 	if n <= Medium {
 		return &r.medium
 	}
@@ -133,7 +133,7 @@ func (r *Room) home(n int) *lane {
 }
 
 // vacantLocked returns a lane in which c gets n bytes without overtaking anybody, or nil.
-func (r *Room) vacantLocked(c *Client, n int) *lane {
+func (r *Semaphore) vacantLocked(c *Client, n int) *lane {
 	if c.waiting.Len() > 0 || !r.withinShareLocked(c, n) {
 		return nil
 	}
@@ -150,7 +150,7 @@ func (r *Room) vacantLocked(c *Client, n int) *lane {
 	return &r.express
 }
 
-func (r *Room) withinShareLocked(c *Client, n int) bool {
+func (r *Semaphore) withinShareLocked(c *Client, n int) bool {
 	return c.bytes == 0 || c.bytes+n <= (r.cfg.Bytes+r.cfg.SlowBytes)/2
 }
 
@@ -159,7 +159,7 @@ func (l *lane) admits(n int) bool { return n <= l.free && l.waiters() == 0 }
 func (l *lane) waiters() int { return l.waiting.Len() + l.late.Len() }
 
 // demandLocked returns who waits for the room of h.
-func (r *Room) demandLocked(h *Hold) Demand {
+func (r *Semaphore) demandLocked(h *Hold) Demand {
 	waiters := h.lane.waiters()
 	if h.lane == &r.express || h.lane == &r.slow {
 		waiters = r.medium.waiters() + r.large.waiters()
@@ -172,7 +172,7 @@ func (r *Room) demandLocked(h *Hold) Demand {
 }
 
 // enqueueLocked makes h wait for n bytes.
-func (r *Room) enqueueLocked(h *Hold, n int) *waiter {
+func (r *Semaphore) enqueueLocked(h *Hold, n int) *waiter {
 	w := &waiter{
 		hold:  h,
 		bytes: n,
@@ -188,7 +188,7 @@ func (r *Room) enqueueLocked(h *Hold, n int) *waiter {
 }
 
 // admitLocked passes free room on to the oldest waiters, after something has changed for c.
-func (r *Room) admitLocked(c *Client) {
+func (r *Semaphore) admitLocked(c *Client) {
 	for c.waiting.Len() > 0 {
 		w := c.waiting.Front().Value.(*waiter)
 		if !r.withinShareLocked(c, w.bytes) {
@@ -210,7 +210,7 @@ func (r *Room) admitLocked(c *Client) {
 }
 
 // nextLocked returns the waiter whose turn it is in l, or nil.
-func (r *Room) nextLocked(l *lane) *list.Element {
+func (r *Semaphore) nextLocked(l *lane) *list.Element {
 	for l != &r.express && l.waiting.Len() > 0 {
 		w := l.waiting.Front().Value.(*waiter)
 		if due := w.hold.due; due.IsZero() || time.Until(due) >= r.recent*5/4 {
@@ -225,7 +225,7 @@ func (r *Room) nextLocked(l *lane) *list.Element {
 
 // admitNewestLocked passes the room of a stalled client on to the newest waiters. The older ones
 // have probably arrived with that client, and would stall in turn.
-func (r *Room) admitNewestLocked(l *lane) {
+func (r *Semaphore) admitNewestLocked(l *lane) {
 	for {
 		newest := l.waiting.Back()
 		if newest == nil || newest.Value.(*waiter).hold.client.pace == slow || !r.grantLocked(l, newest) {
@@ -235,7 +235,7 @@ func (r *Room) admitNewestLocked(l *lane) {
 }
 
 // grantLocked gives room in l to the waiter in e, which may be nil. It returns false if there is too little.
-func (r *Room) grantLocked(l *lane, e *list.Element) bool {
+func (r *Semaphore) grantLocked(l *lane, e *list.Element) bool {
 	if e == nil {
 		return false
 	}
@@ -250,7 +250,7 @@ func (r *Room) grantLocked(l *lane, e *list.Element) bool {
 }
 
 // refuseLocked ends a wait with an error, unless the wait has ended.
-func (r *Room) refuseLocked(w *waiter, err error) {
+func (r *Semaphore) refuseLocked(w *waiter, err error) {
 	if w.inClient == nil && w.inHome == nil {
 		return
 	}
@@ -260,7 +260,7 @@ func (r *Room) refuseLocked(w *waiter, err error) {
 }
 
 // dequeueLocked removes w from all lists.
-func (r *Room) dequeueLocked(w *waiter) {
+func (r *Semaphore) dequeueLocked(w *waiter) {
 	c := w.hold.client
 	if w.inClient != nil {
 		c.waiting.Remove(w.inClient)

@@ -1,4 +1,4 @@
-package room
+package budget
 
 import (
 	"context"
@@ -94,7 +94,7 @@ func TestRoomIsNeitherLostNorLeftUnused(t *testing.T) {
 }
 
 // transfer waits for a mebibyte of room, and holds it for the given time. It returns how long it has waited.
-func transfer(t *testing.T, r *Room, c *Client, takes time.Duration) time.Duration {
+func transfer(t *testing.T, r *Semaphore, c *Client, takes time.Duration) time.Duration {
 	h, began := r.Hold(c), time.Now()
 	defer h.Release()
 	if err := h.Await(t.Context(), mib-1000); err != nil {
@@ -107,7 +107,7 @@ func transfer(t *testing.T, r *Room, c *Client, takes time.Duration) time.Durati
 }
 
 // crowd starts n clients, each of which makes some transfers that take the given time.
-func crowd(t *testing.T, r *Room, n, each int, takes time.Duration) *sync.WaitGroup {
+func crowd(t *testing.T, r *Semaphore, n, each int, takes time.Duration) *sync.WaitGroup {
 	var all sync.WaitGroup
 	for range n {
 		all.Go(func() {
