@@ -387,7 +387,7 @@ func (db *DB) newLeases() *lease.Leases {
 		Node:       db.node,
 		State:      db.state, // the leases register here, to hear of changed leases
 		Peers:      db.trans,
-		Room:       db.quota,
+		Disks:      db.quota,
 		Readers:    db.readers,
 		ReadFailed: db.diskFailed,
 		Archive:    db.leaseChanged,
@@ -468,7 +468,7 @@ func (db *DB) newUploader(start archiveStart) *archiver.Uploader {
 		Cluster:      db.members.Cluster,
 		Initializing: db.members.Unfinished,
 		DirectoryIDs: db.members.Directories,
-		FreeSpace:    db.quota.Room,
+		FreeSpace:    db.quota.GrowthBytes,
 		Backup:       db.withBackup,
 		Generation:   db.stateGeneration,
 

@@ -28,7 +28,7 @@ const (
 
 var (
 	errUnanswered = errors.New("the member has not answered the announcement")
-	errNoRoom     = errors.New("the write has waited for memory on the member, which is receiving too many large values")
+	errNoSpace    = errors.New("the write has waited for memory on the member, which is receiving too many large values")
 )
 
 // announces reports whether a write of n bytes has to be announced.
@@ -66,7 +66,7 @@ func (w *writer) announce(ctx context.Context, n int) (end func(), _ *kv.Error) 
 		end()
 		e.Op = "" // each caller sets the name of its own operation
 		if a.waiting {
-			e.Err = fmt.Errorf("%w: %w", cmp.Or(ended(ctx), context.DeadlineExceeded), errNoRoom)
+			e.Err = fmt.Errorf("%w: %w", cmp.Or(ended(ctx), context.DeadlineExceeded), errNoSpace)
 		}
 		return nil, e
 	case a.ignored || isRefusal(e):

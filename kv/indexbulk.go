@@ -74,23 +74,23 @@ func (t IndexedTable[T]) commitRecords(ctx context.Context, batch []*queued[bulk
 		return err
 	}
 	skipped := make([]bool, len(batch))
-	commit := func(room deletionRoom) error {
+	commit := func(mode deletionMode) error {
 		return updateMany(ctx, t.Store, len(batch), likely, func(tx *Tx) error {
 			indexes, err := t.maintained(tx)
 			for i := 0; i < len(writes) && err == nil; i++ {
 				if writes[i].delete {
-					writes[i].room = room
+					writes[i].mode = mode
 				}
 				_, skipped[i], err = t.apply(tx, indexes, writes[i])
 			}
 			return err
 		})
 	}
-	err = t.evenIfFull(ctx, func(room deletionRoom) error {
+	err = t.evenIfFull(ctx, func(mode deletionMode) error {
 		if len(writes) != 1 { // the pipeline divides a batch that is too large
-			return commit(room)
+			return commit(mode)
 		}
-		return t.evenIfCopied(ctx, writes[0], func() error { return commit(room) })
+		return t.evenIfCopied(ctx, writes[0], func() error { return commit(mode) })
 	})
 	for i, q := range batch {
 		q.skipped = err == nil && skipped[i]

@@ -69,8 +69,8 @@ func (t IndexedTable[T]) deleteRecords(ctx context.Context, keys []string, delet
 		}
 		return nil, err
 	}}
-	return t.evenIfFull(ctx, func(room deletionRoom) error {
-		deletion.room = room
+	return t.evenIfFull(ctx, func(mode deletionMode) error {
+		deletion.mode = mode
 		_, err := job.run(ctx, keys)
 		return err
 	})
@@ -79,14 +79,14 @@ func (t IndexedTable[T]) deleteRecords(ctx context.Context, keys []string, delet
 // deleteBusy deletes those of the keys that have existed since began, in a transaction that no
 // write of them can disturb. So it cannot know their rows, and leaves those to removeLeftRows.
 func (t IndexedTable[T]) deleteBusy(ctx context.Context, keys []string, began Revision) error {
-	return t.evenIfFull(ctx, func(room deletionRoom) error {
+	return t.evenIfFull(ctx, func(mode deletionMode) error {
 		return updateMany(ctx, t.Store, len(keys), append([]string{t.listKey()}, keys...), func(tx *Tx) error {
 			indexes, err := t.maintained(tx)
 			for i := 0; i < len(keys) && err == nil; i++ {
 				var old Item
 				old, err = optional(snapshotTx{&tx.ReadTx}.Get(keys[i]))
 				if old.Key != "" && (old.CreateRevision <= began || began == 0) {
-					err = t.deleteAnyVersion(tx, indexes, old, room)
+					err = t.deleteAnyVersion(tx, indexes, old, mode)
 				}
 			}
 			return err
@@ -96,7 +96,7 @@ func (t IndexedTable[T]) deleteBusy(ctx context.Context, keys []string, began Re
 
 // deleteAnyVersion deletes a record and its marks, even if it is written before tx commits. The key
 // of old includes Prefix.
-func (t IndexedTable[T]) deleteAnyVersion(tx *Tx, indexes upkeep[T], old Item, room deletionRoom) error {
+func (t IndexedTable[T]) deleteAnyVersion(tx *Tx, indexes upkeep[T], old Item, mode deletionMode) error {
 	tx.requireAlive(old)
 	err := tx.Delete(old.Key)
 	old.Key = old.Key[len(t.Prefix):]
@@ -107,7 +107,7 @@ func (t IndexedTable[T]) deleteAnyVersion(tx *Tx, indexes upkeep[T], old Item, r
 	}
 	for _, x := range indexes.unknown {
 		if err == nil {
-			err = t.mark(tx, indexes.list, x, &recordWrite[T]{key: old.Key, delete: true, room: room}, old, nil)
+			err = t.mark(tx, indexes.list, x, &recordWrite[T]{key: old.Key, delete: true, mode: mode}, old, nil)
 		}
 	}
 	return err

@@ -87,7 +87,7 @@ func (t IndexedTable[T]) mark(tx *Tx, l *indexList, x *listedIndex, w *recordWri
 
 // abandonRows leaves the rows of old to a sweep.
 func (t IndexedTable[T]) abandonRows(tx *Tx, name string, old Item, w *recordWrite[T]) error {
-	if w.room == noRoom {
+	if w.mode == noSpace {
 		if mark, err := optional(tx.Get(t.markPrefix(name) + old.Key)); err != nil || mark.Key != "" {
 			return err
 		}
@@ -95,7 +95,7 @@ func (t IndexedTable[T]) abandonRows(tx *Tx, name string, old Item, w *recordWri
 	if err := tx.Set(t.sweepFlag(name), nil); err != nil {
 		return err
 	}
-	if w.room == noRoom { // a copy without a mark is rare, and each further key counts against MaxTxnOps
+	if w.mode == noSpace { // a copy without a mark is rare, and each further key counts against MaxTxnOps
 		return nil
 	}
 	// Only a write of the record creates a copy, so tx need not spend a step on its absence.
@@ -136,14 +136,14 @@ func (t IndexedTable[T]) noted(tx txReader, x boundIndex[T], record string) (boo
 // unmark returns the keys that are obsolete once a record has the rows that are wanted. If it
 // cannot decrypt the stale copy, it leaves the copy's rows to sweep. Without room for the flag, the
 // copy stays.
-func (t IndexedTable[T]) unmark(tx *Tx, x boundIndex[T], record string, wanted []indexRow, room deletionRoom) (obsolete []string, err error) {
+func (t IndexedTable[T]) unmark(tx *Tx, x boundIndex[T], record string, wanted []indexRow, mode deletionMode) (obsolete []string, err error) {
 	stale, err := optional(tx.Get(t.stalePrefix(x.Name) + record))
 	switch {
 	case err != nil || stale.Key == "":
 	case !t.needsOtherKeys(stale):
 		obsolete, err = t.obsoleteRows(tx, []boundIndex[T]{x}, Item{Key: record, Value: stale.Value}, wanted)
 		obsolete = append(obsolete, stale.Key)
-	case room != noRoom:
+	case mode != noSpace:
 		err = tx.Set(t.sweepFlag(x.Name), nil)
 		obsolete = []string{stale.Key}
 	}
@@ -178,7 +178,7 @@ func (t IndexedTable[T]) catchUp(tx *Tx, x boundIndex[T], record string) (proble
 	}
 	var obsolete []string
 	if err == nil {
-		obsolete, err = t.unmark(tx, x, record, wanted, hasRoom)
+		obsolete, err = t.unmark(tx, x, record, wanted, hasSpace)
 	}
 	if err != nil {
 		return nil, err

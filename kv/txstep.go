@@ -25,5 +25,5 @@ func (t *Tx) AddStep(build func(name string, n int) Txn) error {
 	step := (&sub{prefix: t.prefix}).txn(build(s.name, len(s.ops)))
 	s.ops = append(s.ops, TxnOp(step))
 	s.size += 1 + step.Size()
-	return t.room()
+	return t.checkLimits()
 }

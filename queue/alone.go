@@ -67,7 +67,7 @@ func (w *worker[T]) claimAlone(p position) error {
 	}
 	ctx, cancel := context.WithTimeout(until, wait)
 	defer cancel()
-	if w.awaitRoom(ctx, w.slots) > 0 {
+	if w.awaitSlots(ctx, w.slots) > 0 {
 		w.suspect = &aside
 	}
 	return nil

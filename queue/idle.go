@@ -120,11 +120,11 @@ func (w *worker[T]) idle(pending kv.Range, rev kv.Revision) ([]position, error) 
 		now := time.Now()
 		due, wait := o.next(now)
 		valid := o.validFor(now)
-		room := min(w.room(), w.batch)
+		free := min(w.freeSlots(), w.batch)
 		switch {
-		case len(due) > 0 && room <= 0: // they would be out of date when a slot is free
+		case len(due) > 0 && free <= 0: // they would be out of date when a slot is free
 			return nil, nil
-		case valid == 0 || len(due) > room || len(beforeAlone(due)) < len(due):
+		case valid == 0 || len(due) > free || len(beforeAlone(due)) < len(due):
 			return due, nil
 		case len(due) > 0:
 			err = w.claimProspects(o, withoutTwins(due))

@@ -78,8 +78,8 @@ func (c *crew[T]) whyLost(p position) error {
 	return nil
 }
 
-// room returns how many more jobs may begin.
-func (c *crew[T]) room() int {
+// freeSlots returns how many more jobs may begin.
+func (c *crew[T]) freeSlots() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.running) == 1 {
@@ -102,12 +102,12 @@ func (c *crew[T]) busyFor() (age time.Duration, busy bool) {
 	return age, len(c.running) > 0
 }
 
-// awaitRoom waits until at least n jobs may begin, and returns how many. It returns 0 if ctx ends
+// awaitSlots waits until at least n jobs may begin, and returns how many. It returns 0 if ctx ends
 // first.
-func (c *crew[T]) awaitRoom(ctx context.Context, n int) int {
+func (c *crew[T]) awaitSlots(ctx context.Context, n int) int {
 	for ctx.Err() == nil {
-		if room := c.room(); room >= n {
-			return room
+		if free := c.freeSlots(); free >= n {
+			return free
 		}
 		select {
 		case <-c.freed:
@@ -120,10 +120,10 @@ func (c *crew[T]) awaitRoom(ctx context.Context, n int) int {
 // free waits until the worker has room for jobs, and returns how many. It returns 0 if the worker
 // is stopping.
 func (w *worker[T]) free() int {
-	room := w.awaitRoom(w.intake, 1)
+	free := w.awaitSlots(w.intake, 1)
 	if w.taking.Err() != nil { // the job that has made room may have stopped Work, and intake ends a moment later
 		w.retire()
 		return 0
 	}
-	return room
+	return free
 }

@@ -133,7 +133,7 @@ func headline(s *replkv.Status) banner {
 		h.Summary, h.More = "This member has stopped", "The reason is: "+s.Err.Error()
 	case v.Cause == replkv.CauseNoQuorum:
 		h.More = "Until then, writes fail, and so do reads without the option Local."
-	case v.Cause == replkv.CauseMember && v.State == replkv.Degraded && voters.Up < voters.All && !health.AboutRoom(v.Reason):
+	case v.Cause == replkv.CauseMember && v.State == replkv.Degraded && voters.Up < voters.All && !health.AboutSpace(v.Reason):
 		h.Summary = fmt.Sprintf("%v, and %s", voters, voters.Losses("the cluster"))
 	}
 	return h

@@ -59,14 +59,14 @@ const (
 // has to allocate a larger one.
 const maxScratch = 1 << 20
 
-// maxNoRoom is how many operations in a batch may fail with errNoRoom. After that, operations that
+// maxNoSpace is how many operations in a batch may fail with errNoSpace. After that, operations that
 // return data or read ranges are rejected without being tried, because finding out that an
 // operation does not fit can take as long as running it. It is part of the format.
-const maxNoRoom = 16
+const maxNoSpace = 16
 
-// errNoRoom means that an operation would exceed its batch's limits on work. The
+// errNoSpace means that an operation would exceed its batch's limits on work. The
 // first operation in a batch never fails with this error.
-var errNoRoom = errors.New("no room left in the batch")
+var errNoSpace = errors.New("no room left in the batch")
 
 // Apply applies committed entries in index order. It skips entries at or below the applied index.
 // Any error is fatal, unless it is the store's Refusal. Nothing after the last complete Pebble batch has
@@ -369,19 +369,19 @@ func (a *applier) command(e *Entry) ([]*command.BatchResult, error) {
 // batchOps applies the operations in a batch whose session has already been checked.
 func (a *applier) batchOps(b *command.Batch) (*command.BatchResult, error) {
 	res := &command.BatchResult{Status: command.Applied, Ops: make([]command.OpResult, b.Len())}
-	noRoom, opFailed := 0, false
+	noSpace, opFailed := 0, false
 	err := b.OpsAhead(a.ops, a.index.Preload, func(i int, op *command.Op) error {
 		var r command.OpResult
 		var err error
-		if noRoom < maxNoRoom || !op.Returns() {
+		if noSpace < maxNoSpace || !op.Returns() {
 			a.writer = b.Session
 			r, err = a.op(op, b.Session != command.NoSession)
 		} else {
-			err = errNoRoom
+			err = errNoSpace
 		}
-		if err == errNoRoom { // errNoRoom is never wrapped or joined with another error
-			noRoom++
-			r, err = command.OpResult{Status: command.NoRoom}, nil
+		if err == errNoSpace { // errNoSpace is never wrapped or joined with another error
+			noSpace++
+			r, err = command.OpResult{Status: command.NoSpace}, nil
 		}
 		a.done.bytes += len(r.Response) + r.PrevBytes()
 		r.Revision = uint64(a.st.Revision)
@@ -394,11 +394,11 @@ func (a *applier) batchOps(b *command.Batch) (*command.BatchResult, error) {
 	return res, err
 }
 
-// returns checks whether the batch has room for another n response bytes, and returns errNoRoom if
+// returns checks whether the batch has room for another n response bytes, and returns errNoSpace if
 // not. An operation must call it before it changes anything.
 func (a *applier) returns(n int) error {
 	if returned := a.done.bytes - a.before.bytes; returned > 0 && returned+n > a.limits.batch.bytes {
-		return errNoRoom
+		return errNoSpace
 	}
 	return nil
 }
@@ -419,12 +419,12 @@ func (a *applier) looked() {
 	}
 }
 
-// looksAt counts another n keys that the operation looks at. It returns errNoRoom if the batch
+// looksAt counts another n keys that the operation looks at. It returns errNoSpace if the batch
 // exceeds its limit, unless this is the first operation to look at any keys.
 func (a *applier) looksAt(n int) error {
 	a.done.keys += n
 	if a.began.keys > a.before.keys && a.done.keys-a.before.keys > a.limits.batch.keys {
-		return errNoRoom
+		return errNoSpace
 	}
 	return nil
 }
@@ -432,11 +432,11 @@ func (a *applier) looksAt(n int) error {
 // limitsReads reports whether work.read is counted and limited.
 func (a *applier) limitsReads() bool { return a.st.Format() >= command.Format4 && !a.st.oldRules }
 
-// mayRead returns errNoRoom if the earlier operations in the batch have reached its limit on reads. The size of a
+// mayRead returns errNoSpace if the earlier operations in the batch have reached its limit on reads. The size of a
 // value is unknown until it has been read, so the operation that reaches the limit may finish.
 func (a *applier) mayRead() error {
 	if a.limitsReads() && a.began.read-a.before.read >= a.limits.batch.read {
-		return errNoRoom
+		return errNoSpace
 	}
 	return nil
 }

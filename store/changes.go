@@ -123,8 +123,8 @@ func (r *changesReader) only(x *index.Index, keys row.Span) (err error) {
 	r.page.Through = r.q.After
 	changes := row.ChangeReader{From: r.snap}
 	defer func() { err = errors.Join(err, row.AsCorrupt(changes.Close())) }()
-	room := x.DigestLimit() / 4
-	for at, newest := uint64(r.q.After), uint64(r.page.Newest); at < newest && room >= 0 && !r.full(); {
+	freeBytes := x.DigestLimit() / 4
+	for at, newest := uint64(r.q.After), uint64(r.page.Newest); at < newest && freeBytes >= 0 && !r.full(); {
 		d, err := x.Digest(r.snap, at, newest)
 		if err != nil {
 			return err
@@ -144,7 +144,7 @@ func (r *changesReader) only(x *index.Index, keys row.Span) (err error) {
 			}
 		}
 		at = min(d.Through(), newest)
-		r.scanned, room = r.scanned+d.KeyBytes(), room-d.Size()
+		r.scanned, freeBytes = r.scanned+d.KeyBytes(), freeBytes-d.Size()
 		r.endRevision()
 		r.last, r.page.Through = kv.Revision(at), kv.Revision(at)
 	}

@@ -225,7 +225,7 @@ func TestDeletedKeysCount(t *testing.T) {
 		}
 		all := &command.Op{Kind: command.DeleteRange, Key: []byte("k"), Open: true}
 		l.do(1, sets...)
-		if r := l.do(1, all, all); r[0].Deleted != 100 || r[1].Status != command.NoRoom {
+		if r := l.do(1, all, all); r[0].Deleted != 100 || r[1].Status != command.NoSpace {
 			t.Errorf("format %d: within an entry, deleted keys must count: %+v", format, r)
 		}
 		for range 2 { // the second time, there is a gap

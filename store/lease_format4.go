@@ -7,14 +7,14 @@ import "github.com/replkv/replkv/internal/command"
 // ttlLeasesInMemory reports whether the state has one of those formats.
 func (a *applier) ttlLeasesInMemory() bool { return a.st.Format() < command.Format5 }
 
-// roomInMemory reports whether keys with a TTL may create more leases.
-func (a *applier) roomInMemory(more int) bool { return a.leases.inMemory+more <= a.limits.leases }
+// fitsInMemory reports whether keys with a TTL may create more leases.
+func (a *applier) fitsInMemory(more int) bool { return a.leases.inMemory+more <= a.limits.leases }
 
-// roomBesideTTLLeases reports whether Grant may create a lease. Format 4 allows it more than keys
+// fitsBesideTTLLeases reports whether Grant may create a lease. Format 4 allows it more than keys
 // with a TTL, so that those cannot keep sessions and locks from starting.
-func (a *applier) roomBesideTTLLeases() bool {
+func (a *applier) fitsBesideTTLLeases() bool {
 	if a.st.Format() < command.Format4 {
-		return a.roomInMemory(1)
+		return a.fitsInMemory(1)
 	}
 	return a.leases.inMemory < a.limits.granted()
 }

@@ -29,7 +29,7 @@ func (a *applier) newest(key []byte) (row.Version, error) {
 	return v, err
 }
 
-// value returns the value of v, which must be the newest version of key. It returns errNoRoom if the
+// value returns the value of v, which must be the newest version of key. It returns errNoSpace if the
 // batch has read too much, so an operation must call it before it changes anything.
 func (a *applier) value(key []byte, v *row.Version) ([]byte, error) {
 	if err := a.mayRead(); err != nil {
@@ -78,7 +78,7 @@ var errTooManyDead = errors.New("too many deleted keys in the range")
 func (a *applier) skipsDeleted() bool { return a.st.Format() >= command.Format2 && !a.st.oldRules }
 
 // liveKeys returns the live keys in the range, in order, with their versions. They are valid only
-// until the next one. If an error occurs, liveKeys stores it in err and ends. The error is errNoRoom
+// until the next one. If an error occurs, liveKeys stores it in err and ends. The error is errNoSpace
 // once the batch has looked at too many keys, or has read too much.
 //
 // Deleted keys count towards that limit if this entry has deleted them, or in format 1 until their

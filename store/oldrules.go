@@ -78,14 +78,14 @@ func (t *txnRun) holdOld(key []byte, lease uint64) error {
 	}
 	rules := t.a.oldRules()
 	if t.whole == nil { // a single Set; a transaction makes room before it begins
-		if err := rules.MakeRoom(lease, string(key)); err != nil {
+		if err := rules.MakeSpace(lease, string(key)); err != nil {
 			return err
 		}
 	}
-	if t.room == nil {
-		t.room = format0.Room{}
+	if t.reserved == nil {
+		t.reserved = format0.Reservations{}
 	}
-	fits, err := rules.Reserve(t.room, lease, string(key))
+	fits, err := rules.Reserve(t.reserved, lease, string(key))
 	if err == nil && !fits {
 		return ErrTxnTooLarge
 	}

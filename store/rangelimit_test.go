@@ -30,7 +30,7 @@ func TestRoomForKeys(t *testing.T) {
 	for _, r := range l.do(1, refused, look, look, all) {
 		got = append(got, r.Status)
 	}
-	if want := []command.OpStatus{command.TooLarge, command.OK, command.NoRoom, command.NoRoom}; !slices.Equal(got, want) {
+	if want := []command.OpStatus{command.TooLarge, command.OK, command.NoSpace, command.NoSpace}; !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
 	if item, err := l.s.Get("b", 0); err != nil || item.Version != 1 {
@@ -62,7 +62,7 @@ func TestRoomForResponses(t *testing.T) {
 			n := len(r.Response) + r.PrevBytes()
 			sum += n
 			switch {
-			case r.Status == command.NoRoom && n == 0 && r.Deleted == 0:
+			case r.Status == command.NoSpace && n == 0 && r.Deleted == 0:
 				left = append(left, ops[i])
 			case r.Status != command.OK, n < size-100 && ops[i].Kind != command.DeleteRange:
 				t.Fatalf("operation %d of %d: status %d, %d bytes", i, len(ops), r.Status, n)

@@ -109,7 +109,7 @@ func TestRoomForReads(t *testing.T) {
 				for _, r := range l.do(1, append(repeat(n, c.op), setOp("p", "v"))...) {
 					got = append(got, r.Status)
 				}
-				if want := slices.Concat(repeat(tried, c.status), repeat(n-tried, command.NoRoom), repeat(1, command.OK)); !slices.Equal(got, want) {
+				if want := slices.Concat(repeat(tried, c.status), repeat(n-tried, command.NoSpace), repeat(1, command.OK)); !slices.Equal(got, want) {
 					t.Errorf("in one batch: %v, want %v", got, want)
 				}
 

@@ -29,17 +29,17 @@ func (s *Store) Swept() kv.Revision {
 	return 0
 }
 
-// SetRoom tells the store by how many bytes its files can grow before writes must be refused.
+// SetFreeBytes tells the store by how many bytes its files can grow before writes must be refused.
 // Moving values into key order needs some space for a while, and waits if there is too little.
 // Without a call, there is no limit.
-func (s *Store) SetRoom(bytes int64) {
+func (s *Store) SetFreeBytes(bytes int64) {
 	size, _ := s.Size() // it fails only if the store does no more work
 	s.maxBytes.Store(new(min(bytes, math.MaxInt64-size) + size))
 }
 
-// room gathers the facts for the rule that limits copies.
-func (s *Store) room(e *database, opened time.Time) index.Room {
-	r := index.Room{Quota: math.MaxInt64, Spare: math.MaxInt64, Free: math.MaxInt64, Uptime: math.MaxInt64}
+// space gathers the facts for the rule that limits copies.
+func (s *Store) space(e *database, opened time.Time) index.Space {
+	r := index.Space{Quota: math.MaxInt64, Spare: math.MaxInt64, Free: math.MaxInt64, Uptime: math.MaxInt64}
 	s.mu.Lock()
 	r.Linked = s.mu.checkpoints > 0
 	s.mu.Unlock()
@@ -48,7 +48,7 @@ func (s *Store) room(e *database, opened time.Time) index.Room {
 	}
 	own := s.opts.Limits
 	if own == nil {
-		r.Spare = r.Quota // SetRoom does not say which of the two it means
+		r.Spare = r.Quota // SetFreeBytes does not say which of the two it means
 		return r
 	}
 	r.Uptime = time.Since(opened)

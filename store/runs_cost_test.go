@@ -161,7 +161,7 @@ func TestOptionalWorkStaysInRoom(t *testing.T) {
 				for range 10 {
 					size := sizeOnDisk(t, l.s)
 					worst = max(worst, size)
-					l.s.SetRoom(limit - size)
+					l.s.SetFreeBytes(limit - size)
 					time.Sleep(time.Second)
 					synctest.Wait()
 				}
@@ -211,11 +211,11 @@ func TestMergeEndsInTightRoom(t *testing.T) {
 			l.each(n*keys, (n+1)*keys, func(i int) *command.Op { return putOp(scatteredKey(i), noise(uint64(i), 4000)) })
 			l.compact()
 			sizeOnDisk(t, l.s)
-			l.s.SetRoom(20 * mb) // enough to move, but not to merge
+			l.s.SetFreeBytes(20 * mb) // enough to move, but not to merge
 			time.Sleep(time.Minute)
 		}
 		before := len(layoutOf(l.s).Runs)
-		l.s.SetRoom(52 * mb)
+		l.s.SetFreeBytes(52 * mb)
 		time.Sleep(10 * time.Minute)
 		if after := layoutOf(l.s); len(after.Runs) >= before {
 			t.Errorf("%d of %d runs are left; the merge is %v", len(after.Runs), before, after.Merge)

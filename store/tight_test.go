@@ -20,7 +20,7 @@ func TestTightLimits(t *testing.T) {
 	tight.batch = work{keys: 5, bytes: 150, read: 100}
 	tight.txnRead = 200
 	tight.leases, tight.leaseKeys, tight.leaseKeys2, tight.sessions = 3, 3, 3, 3
-	crowded, noRoom := 0, 0
+	crowded, noSpace := 0, 0
 	for seed := range uint64(10) {
 		rng := rand.New(rand.NewPCG(seed, 5))
 		entries := tightEntries(rng, 150)
@@ -37,8 +37,8 @@ func TestTightLimits(t *testing.T) {
 					crowded++
 				}
 				for _, op := range b.Ops {
-					if op.Status == command.NoRoom {
-						noRoom++
+					if op.Status == command.NoSpace {
+						noSpace++
 					}
 				}
 			}
@@ -81,8 +81,8 @@ func TestTightLimits(t *testing.T) {
 		s.Close()
 		calm.Close()
 	}
-	if crowded == 0 || noRoom == 0 {
-		t.Errorf("%d batches were crowded out, and %d operations had no room", crowded, noRoom)
+	if crowded == 0 || noSpace == 0 {
+		t.Errorf("%d batches were crowded out, and %d operations had no room", crowded, noSpace)
 	}
 }
 

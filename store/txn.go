@@ -28,12 +28,12 @@ type txnRun struct {
 	bytes uint64 // total size of these keys
 	out   uint64 // total size of the returned data
 	// held counts the keys that the transaction attaches to each lease.
-	held    map[uint64]*heldCount
-	room    format0.Room // replaces held under the rules of format 0
-	leases  int          // number of leases that the transaction creates
-	whole   *kv.Txn      // the outermost transaction
-	changed *changedKeys // nil until needed
-	onLong  func() error // called each time it has found longReadKeys more keys; nil in Apply
+	held     map[uint64]*heldCount
+	reserved format0.Reservations // replaces held under the rules of format 0
+	leases   int                  // number of leases that the transaction creates
+	whole    *kv.Txn              // the outermost transaction
+	changed  *changedKeys         // nil until needed
+	onLong   func() error         // called each time it has found longReadKeys more keys; nil in Apply
 
 	named map[kv.LeaseID]bool // the leases in the steps of whole; nil until needed
 }
@@ -66,7 +66,7 @@ func (s *Store) ReadTxnWith(txn *kv.Txn, onLong func() error) (res kv.TxnResult,
 		res, err = (&txnRun{a: &a, whole: txn, onLong: onLong}).run(txn)
 		return err
 	})
-	if errors.Is(err, errNoRoom) {
+	if errors.Is(err, errNoSpace) {
 		err = ErrTxnTooLarge
 	}
 	res.Revision = v.st.Revision
@@ -210,7 +210,7 @@ func (t *txnRun) hold(key []byte, lease, held, ttl uint64) error {
 	}
 	if ttl != 0 {
 		t.leases++
-		if t.a.ttlLeasesInMemory() && !t.a.roomInMemory(t.leases) {
+		if t.a.ttlLeasesInMemory() && !t.a.fitsInMemory(t.leases) {
 			return errLeasesFull
 		}
 		return nil

@@ -47,7 +47,7 @@ func validPut(op *command.Op) bool {
 	return len(op.Key) > 0 && (op.TTL == 0 || validTTL(op.TTL))
 }
 
-// returnPrev adds the key's previous item to the result. It returns errNoRoom if this would make
+// returnPrev adds the key's previous item to the result. It returns errNoSpace if this would make
 // the batch's results too large.
 func (a *applier) returnPrev(res *command.OpResult, key []byte, before *row.Version) error {
 	if err := a.appendPrev(res, key, before); err != nil {

@@ -223,7 +223,7 @@ func goldenResults() map[string]*BatchResult {
 		{Status: OK, Revision: 301, Deleted: 2, Prev: prev},
 		{Status: Conflict, Revision: 301}, {Status: TooLarge, Revision: 301}, {Status: Compacted, Revision: 301},
 		{Status: Future, Revision: 301}, {Status: Invalid, Revision: 301}, {Status: DroppedReply, Revision: 301, Deleted: 9},
-		{Status: Exists, Revision: 301}, {Status: LeaseNotFound, Revision: 301}, {Status: Full, Revision: 301}, {Status: NoRoom, Revision: 301},
+		{Status: Exists, Revision: 301}, {Status: LeaseNotFound, Revision: 301}, {Status: Full, Revision: 301}, {Status: NoSpace, Revision: 301},
 	}}
 	txn := &BatchResult{Status: Applied, Ops: []OpResult{{Status: OK, Revision: 4}, {Status: OK, Revision: 5, Response: goldenResponse()}}}
 	return map[string]*BatchResult{

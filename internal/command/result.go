@@ -47,10 +47,10 @@ const (
 	Exists        OpStatus = 11 // Grant: the ID is in use
 	LeaseNotFound OpStatus = 12 // Set, Add, Revoke, Renew
 	Full          OpStatus = 13 // OpenSession, Grant: the maximum number has been reached
-	// NoRoom means that an operation that reads or returns data was not executed, because the
+	// NoSpace means that an operation that reads or returns data was not executed, because the
 	// operations before it in the batch required too much work. The caller must resend it in a later
 	// batch.
-	NoRoom OpStatus = 14
+	NoSpace OpStatus = 14
 	// NotInteger and Overflow mean that an Add, or an add in a Txn, found no number or would exceed an
 	// int64.
 	NotInteger OpStatus = 15

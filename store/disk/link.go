@@ -31,17 +31,17 @@ func (e *forEngine) Link(old, name string) error {
 // createCopy creates a file of a checkpoint. Its errors do not affect the engine.
 func (e *forEngine) createCopy(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	if isTable(name) {
-		if err := e.checkRoom(e.PathJoin(e.dir, e.PathBase(name))); err != nil {
+		if err := e.checkSpace(e.PathJoin(e.dir, e.PathBase(name))); err != nil {
 			return nil, err
 		}
 	}
 	return e.FS.Create(name, c)
 }
 
-// checkRoom returns an error if a copy of a file would leave too little space for the store's own
+// checkSpace returns an error if a copy of a file would leave too little space for the store's own
 // writes, which must not fail. It leaves half of the space at which a member starts refusing
 // writes. Beyond the cap, a larger disk does not make those writes larger.
-func (e *forEngine) checkRoom(name string) error {
+func (e *forEngine) checkSpace(name string) error {
 	du, err := e.GetDiskUsage(e.dir)
 	if err != nil {
 		return nil

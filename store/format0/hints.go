@@ -47,24 +47,24 @@ func (r Rules) hintCount(lease uint64) (hintCount, error) {
 	return c, nil
 }
 
-// Room counts the hints that one operation adds to each lease.
-type Room map[uint64]struct{ keys, bytes uint64 }
+// Reservations counts the hints that one operation adds to each lease.
+type Reservations map[uint64]struct{ keys, bytes uint64 }
 
 // Reserve reports whether the lease has room for the key, in addition to the keys that the
 // operation has already reserved room for.
-func (r Rules) Reserve(room Room, lease uint64, key string) (bool, error) {
+func (r Rules) Reserve(reserved Reservations, lease uint64, key string) (bool, error) {
 	if hint, err := get(r.Batch, hintKey(lease, key)); hint != nil || err != nil {
 		return true, err
 	}
-	more := room[lease]
+	more := reserved[lease]
 	more.keys++
 	more.bytes += uint64(len(key))
-	room[lease] = more
+	reserved[lease] = more
 	c, err := r.hintCount(lease)
 	return c.fits(more.keys, more.bytes), err
 }
 
-// BeforeTxn calls MakeRoom for the keys that any branch of t attaches to a lease.
+// BeforeTxn calls MakeSpace for the keys that any branch of t attaches to a lease.
 func (r Rules) BeforeTxn(t *kv.Txn) error {
 	keys := map[uint64][]string{}
 	walk(t, func(op *kv.Op) {
@@ -73,23 +73,23 @@ func (r Rules) BeforeTxn(t *kv.Txn) error {
 		}
 	})
 	for _, lease := range slices.Sorted(maps.Keys(keys)) {
-		if err := r.MakeRoom(lease, keys[lease]...); err != nil {
+		if err := r.MakeSpace(lease, keys[lease]...); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// MakeRoom removes the stale hints of a lease that has no room for the keys. It must be called
+// MakeSpace removes the stale hints of a lease that has no room for the keys. It must be called
 // before the operation changes anything. It has no effect if the lease does not exist.
-func (r Rules) MakeRoom(lease uint64, keys ...string) error {
+func (r Rules) MakeSpace(lease uint64, keys ...string) error {
 	row, err := get(r.Batch, rulesKey(rowHintCount, lease))
 	if row == nil || err != nil {
 		return err
 	}
-	room, fits := Room{}, true
+	reserved, fits := Reservations{}, true
 	for i := 0; i < len(keys) && fits; i++ {
-		if fits, err = r.Reserve(room, lease, keys[i]); err != nil {
+		if fits, err = r.Reserve(reserved, lease, keys[i]); err != nil {
 			return err
 		}
 	}

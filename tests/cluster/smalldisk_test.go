@@ -57,7 +57,7 @@ func deleteEveryThird(t *testing.T, db *replkv.DB, keys int) {
 	noErrors(t, err, db.Compact(t.Context(), res.Revision))
 }
 
-func wantRoomAgain(t *testing.T, db *replkv.DB, keys int) {
+func wantSpaceAgain(t *testing.T, db *replkv.DB, keys int) {
 	until(t, "writes are still refused", func() bool { return !db.Status().QuotaExceeded })
 	_, err := db.Set(t.Context(), "again", nil)
 	noErrors(t, err, db.Scrub(t.Context()))
@@ -70,7 +70,7 @@ func TestFullSmallDiskFreesSpace(t *testing.T) {
 	sweep.Heavy(t)
 	onFullSmallDisk(t, func(t *testing.T, db *replkv.DB, keys int) {
 		deleteEveryThird(t, db, keys)
-		wantRoomAgain(t, db, keys)
+		wantSpaceAgain(t, db, keys)
 	})
 }
 
@@ -94,7 +94,7 @@ func TestDeletionDuringBackupOnFullDisk(t *testing.T) {
 		}
 		_, err = io.Copy(io.Discard, r)
 		noErrors(t, err, db.Err())
-		wantRoomAgain(t, db, keys)
+		wantSpaceAgain(t, db, keys)
 	})
 }
 

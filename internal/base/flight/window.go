@@ -76,8 +76,8 @@ func (w *Window) beyondBase() int {
 // Wide reports whether the window allows more than its base.
 func (w *Window) Wide() bool { return w.beyondBase() > 0 }
 
-// Room reports whether another flight may begin.
-func (w *Window) Room() bool {
+// CanSend reports whether another flight may begin.
+func (w *Window) CanSend() bool {
 	if w.flights < w.Base {
 		return true
 	}

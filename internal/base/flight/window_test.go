@@ -17,7 +17,7 @@ func fly(w *Window, bytes int, network, work time.Duration) {
 
 // fill begins as many flights as there is room for.
 func fill(w *Window, bytes int) (all []Flight) {
-	for w.Room() {
+	for w.CanSend() {
 		all = append(all, w.Begin(bytes))
 	}
 	return all
@@ -109,7 +109,7 @@ func TestFlightsAreSpread(t *testing.T) {
 		w := &Window{Base: 2, Wake: func() { wake <- struct{}{} }}
 		fly(w, 100, 33*ms, ms)
 		began := time.Now()
-		for w.Room() {
+		for w.CanSend() {
 			for !w.Due() {
 				<-wake
 			}

@@ -34,7 +34,7 @@ func (n *Node) Diverged(evidence error) error { return n.diverged("%v", evidence
 // It also returns an error if the member has no room for the append. It may shorten req; see
 // skipTrimmed.
 func (n *Node) CheckAppend(ctx context.Context, req *raft.AppendEntriesRequest) error {
-	if err := n.roomForAppend(req); err != nil {
+	if err := n.spaceForAppend(req); err != nil {
 		return err
 	}
 	if err := n.checkLeaderLog(ctx, req.Term, req.PrevLogEntry, req.PrevLogTerm, req.Entries); err != nil {
@@ -46,7 +46,7 @@ func (n *Node) CheckAppend(ctx context.Context, req *raft.AppendEntriesRequest) 
 
 // CheckSnapshot is like CheckAppend, for the last entry of a snapshot.
 func (n *Node) CheckSnapshot(ctx context.Context, req *raft.InstallSnapshotRequest) error {
-	if err := n.roomForSnapshot(req); err != nil {
+	if err := n.spaceForSnapshot(req); err != nil {
 		return err
 	}
 	return n.checkLeaderLog(ctx, req.Term, 0, 0, []*raft.Log{{Index: req.LastLogIndex, Term: req.LastLogTerm, Type: raft.LogNoop}})

@@ -69,7 +69,7 @@ func (l raftLogger) isRoutine(msg string, args []any) bool {
 	case "failed to contact quorum of nodes, stepping down": // expected if all members stop together
 		return l.stopping != nil && l.stopping()
 	}
-	return routine[msg] || slices.ContainsFunc(args, isNoRoom)
+	return routine[msg] || slices.ContainsFunc(args, isNoSpace)
 }
 
 // readable replaces the arguments that slog would print as Go structs, or with gRPC's wrapping.
@@ -92,10 +92,10 @@ func isNotInLog(arg any) bool {
 	return errors.Is(err, raft.ErrLogNotFound)
 }
 
-// isNoRoom reports whether an argument is a follower's refusal for lack of space, which this library logs only once.
-func isNoRoom(arg any) bool {
+// isNoSpace reports whether an argument is a follower's refusal for lack of space, which this library logs only once.
+func isNoSpace(arg any) bool {
 	err, _ := arg.(error)
-	return NoRoom(err)
+	return NoSpace(err)
 }
 
 func slogLevel(level hclog.Level) slog.Level {

@@ -26,18 +26,18 @@ type Supply struct {
 	Ballast int64
 }
 
-// Room describes what is free on the disk that contains a member's directory.
-type Room struct {
+// Space describes what is free on the disk that contains a member's directory.
+type Space struct {
 	Supply // of bytes
 	Inodes Supply
 }
 
-// Room returns what is free on the disk, or false if the file system does not report it.
-func (d *Dir) Room() (Room, bool) { return d.cfg.room() }
+// Space returns what is free on the disk, or false if the file system does not report it.
+func (d *Dir) Space() (Space, bool) { return d.cfg.space() }
 
-func (c *Config) room() (Room, bool) {
+func (c *Config) space() (Space, bool) {
 	bytes, inodes := disk.Limits(c.FS, c.Dir)
-	return Room{
+	return Space{
 		Supply{bytes, disk.Reserve(bytes.Total), min(bytes.Total/10, 128<<20)},
 		Supply{inodes, min(inodes.Total/4, 1024), min(inodes.Total/10, 32)},
 	}, bytes.Total > 0 || inodes.Total > 0
@@ -47,7 +47,7 @@ func (c *Config) room() (Room, bool) {
 func DiskBytes(fs disk.FS, dir string) int64 {
 	for {
 		if _, err := fs.Stat(dir); !errors.Is(err, iofs.ErrNotExist) || fs.PathDir(dir) == dir {
-			r, _ := (&Config{FS: fs, Dir: dir}).room()
+			r, _ := (&Config{FS: fs, Dir: dir}).space()
 			return r.Total
 		}
 		dir = fs.PathDir(dir)
@@ -71,10 +71,10 @@ func (c *Config) limited(o store.Options) store.Options {
 	return o
 }
 
-// makeRoom frees what a full disk can do without, so that the store can be opened. It must precede the first write, and
+// makeSpace frees what a full disk can do without, so that the store can be opened. It must precede the first write, and
 // follow the checks that the directory is this member's. store.Open deletes the temporary files of the state.
-func (c *Config) makeRoom() error {
-	r, _ := c.room()
+func (c *Config) makeSpace() error {
+	r, _ := c.space()
 	if r.Total > 0 && r.Total < disk.SmallestDisk-disk.SmallestDisk/4 { // the file system takes a part for itself
 		c.Logger.Warn("the disk is smaller than 64 MiB, so the store may stop when it is full", "bytes", r.Total)
 	}
@@ -101,7 +101,7 @@ func (c *Config) dropSpareLogFiles() (err error) {
 }
 
 // dropBallast deletes the ballast of a resource that has run out.
-func (c *Config) dropBallast(r Room) error {
+func (c *Config) dropBallast(r Space) error {
 	for _, b := range []struct {
 		Supply
 		name string
@@ -137,7 +137,7 @@ const (
 
 // FitBallast gives the ballast the size that the store needs, unless that would use the reserve. It must
 // not be called concurrently.
-func (d *Dir) FitBallast(r Room) error {
+func (d *Dir) FitBallast(r Space) error {
 	return errors.Join(d.fitBytes(r.Supply), d.fitInodes(r.Inodes))
 }
 
@@ -208,7 +208,7 @@ func (d *Dir) maxBallast(r Supply) int64 {
 // Shrink frees what only a running store needs. The state, which has that many bytes, and the log must have been closed.
 func (d *Dir) Shrink(stateBytes int64) error {
 	err := d.cfg.dropSpareLogFiles()
-	if r, _ := d.Room(); d.ballast > r.ballastFor(stateBytes, 0) {
+	if r, _ := d.Space(); d.ballast > r.ballastFor(stateBytes, 0) {
 		err = errors.Join(err, d.resizeBallast(r.Supply, r.ballastFor(stateBytes, 0), true))
 	}
 	return err

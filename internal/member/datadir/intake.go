@@ -47,7 +47,7 @@ type intake struct {
 // So the log usually leaves a tenth of the disk and of its inodes, but at most 128 MiB and 32
 // inodes. For a repair, it leaves a twentieth of the disk, but at most 16 MiB, and half as many
 // inodes.
-func (r Room) lacks(grade condition.Grade, fetched bool, o offer) disk.Resource {
+func (r Space) lacks(grade condition.Grade, fetched bool, o offer) disk.Resource {
 	bytes, inodes := r.Ballast, r.Inodes.Ballast
 	if fetched || o.state || grade.MayApply() {
 		bytes, inodes = disk.Margin(r.Total), inodes/2
@@ -95,7 +95,7 @@ func (d *Dir) refusesFor(o offer) disk.Resource {
 		o = *refused
 	}
 	grade, _ := d.Grade()
-	r, _ := d.Room()
+	r, _ := d.Space()
 	return r.lacks(grade, d.intake.fetched.Load(), o)
 }
 
@@ -131,7 +131,7 @@ func (d *Dir) measureShortage() Shortage {
 	}
 	s := Shortage{Lacks: d.refusesFor(offer{}), Dir: d.cfg.Dir}
 	s.Refuses = s.Lacks != "" && d.HasPeers()
-	if r, _ := d.Room(); !s.Refuses {
+	if r, _ := d.Space(); !s.Refuses {
 		if !d.intake.unfitted.Load() {
 			return Shortage{}
 		}

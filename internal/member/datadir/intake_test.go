@@ -9,12 +9,12 @@ import (
 
 func TestLacks(t *testing.T) {
 	const mib = 1 << 20
-	room := func(bytes, inodes int64) Room {
-		return Room{Supply{Limit: disk.Limit{Resource: disk.Bytes, Free: bytes, Total: 100 << 30}, Ballast: 128 * mib},
+	room := func(bytes, inodes int64) Space {
+		return Space{Supply{Limit: disk.Limit{Resource: disk.Bytes, Free: bytes, Total: 100 << 30}, Ballast: 128 * mib},
 			Supply{Limit: disk.Limit{Resource: disk.Inodes, Free: inodes, Total: 1000}, Ballast: 32}}
 	}
 	for name, c := range map[string]struct {
-		room    Room
+		room    Space
 		grade   condition.Grade
 		fetched bool
 		offer   offer
@@ -25,7 +25,7 @@ func TestLacks(t *testing.T) {
 		"outvoted":                {room(127*mib, 32), condition.Outvoted, false, offer{}, disk.Bytes},
 		"inodes":                  {room(129*mib, 31), condition.Unusable, false, offer{}, disk.Inodes},
 		"needs no repair":         {room(0, 0), condition.DiskFull, false, offer{bytes: mib}, ""},
-		"unknown room":            {Room{}, condition.Unusable, false, offer{bytes: mib}, ""},
+		"unknown room":            {Space{}, condition.Unusable, false, offer{bytes: mib}, ""},
 		"a fetched state waits":   {room(17*mib, 16), condition.Unusable, true, offer{bytes: mib}, ""},
 		"the margin stays":        {room(16*mib, 16), condition.Unusable, true, offer{bytes: mib}, disk.Bytes},
 		"damaged":                 {room(17*mib, 16), condition.Damaged, false, offer{bytes: mib}, ""},

@@ -289,7 +289,7 @@ func (x *expirer) serve(ctx context.Context, r *diskRound) {
 		x.mu.Lock()
 		r.class.failed(err)
 		x.mu.Unlock()
-		x.postponeClass(r, roomPause)
+		x.postponeClass(r, spacePause)
 		return
 	}
 	x.mu.Lock()
@@ -297,7 +297,7 @@ func (x *expirer) serve(ctx context.Context, r *diskRound) {
 	x.mu.Unlock()
 	if len(r.due) == 0 {
 		if r.refused > 0 || r.spared {
-			x.postponeClass(r, roomPause)
+			x.postponeClass(r, spacePause)
 		}
 		return
 	}

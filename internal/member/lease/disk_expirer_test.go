@@ -11,27 +11,27 @@ import (
 	"github.com/replkv/replkv/store/leasetable"
 )
 
-// withoutRoom is a member with one overdue lease, whose deletion is always refused.
-type withoutRoom struct {
+// withoutSpace is a member with one overdue lease, whose deletion is always refused.
+type withoutSpace struct {
 	began time.Time
 	soon  bool
 }
 
 const termBegan = 10_000
 
-func (m withoutRoom) runningTime(uint64) (uint64, bool) {
+func (m withoutSpace) runningTime(uint64) (uint64, bool) {
 	return termBegan + uint64(time.Since(m.began).Milliseconds()), true
 }
 
-func (m withoutRoom) reserveExpiry(_, _ uint64) (ok, soon bool) { return false, m.soon }
+func (m withoutSpace) reserveExpiry(_, _ uint64) (ok, soon bool) { return false, m.soon }
 
-func (withoutRoom) paceExpiry(context.Context) {}
+func (withoutSpace) paceExpiry(context.Context) {}
 
-func (withoutRoom) expire(context.Context, uint64, []leasetable.Deadline) bool { return false }
+func (withoutSpace) expire(context.Context, uint64, []leasetable.Deadline) bool { return false }
 
-func (withoutRoom) anyOnDisk() bool { return true }
+func (withoutSpace) anyOnDisk() bool { return true }
 
-func (withoutRoom) deadlines(_ context.Context, from leasetable.Deadline, visit func(leasetable.Listing) bool) error {
+func (withoutSpace) deadlines(_ context.Context, from leasetable.Deadline, visit func(leasetable.Listing) bool) error {
 	if from.Class == leasetable.Unstarted+1 {
 		visit(leasetable.Listing{Deadline: leasetable.Deadline{Class: from.Class, At: 1, ID: 1}, Keys: 1})
 	}
@@ -44,7 +44,7 @@ func TestOverdueLeaseIsAwaitedBrieflyIfItHasRoomSoon(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			began := time.Now()
-			x := &expirer{disk: withoutRoom{began, soon}, wake: make(chan struct{}, 1)}
+			x := &expirer{disk: withoutSpace{began, soon}, wake: make(chan struct{}, 1)}
 			x.begin(1, termBegan)
 			go x.run(ctx)
 			err := x.awaitOverdue(ctx, 1)
@@ -57,7 +57,7 @@ func TestOverdueLeaseIsAwaitedBrieflyIfItHasRoomSoon(t *testing.T) {
 
 // unreadable is a member that cannot read its index of deadlines.
 type unreadable struct {
-	withoutRoom
+	withoutSpace
 	err error
 }
 
@@ -71,7 +71,7 @@ func TestUnreadableDeadlinesAreAwaitedBrieflyUnlessDamaged(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			began := time.Now()
-			x := &expirer{disk: unreadable{withoutRoom{began: began}, failure}, wake: make(chan struct{}, 1)}
+			x := &expirer{disk: unreadable{withoutSpace{began: began}, failure}, wake: make(chan struct{}, 1)}
 			x.begin(1, termBegan)
 			go x.run(ctx)
 			err := x.awaitOverdue(ctx, 1)

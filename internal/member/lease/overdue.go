@@ -75,7 +75,7 @@ func (l *Leases) serveOverdue(ctx context.Context, term uint64) error {
 	return l.expirer.awaitOverdue(ctx, term)
 }
 
-func (l *Leases) delaysCalls() bool { return l.anyOwn() && !l.cfg.Room.LacksDisk() }
+func (l *Leases) delaysCalls() bool { return l.anyOwn() && !l.cfg.Disks.LacksDisk() }
 
 // Clearing returns for how long AwaitOverdue has had to wait in this leader's term. It is 0 on a
 // follower, and once the wait is over.

@@ -14,9 +14,9 @@ import (
 
 // This file reserves disk space for operations.
 
-var errNoRoomToWrite = fmt.Errorf("%w: the disk has too little room for a write of this size", kv.ErrQuota)
+var errNoSpaceToWrite = fmt.Errorf("%w: the disk has too little room for a write of this size", kv.ErrQuota)
 
-var errNoRoomToDelete = fmt.Errorf("%w: the disk is too full for this deletion, because deleted keys take space until they leave the history: "+
+var errNoSpaceToDelete = fmt.Errorf("%w: the disk is too full for this deletion, because deleted keys take space until they leave the history: "+
 	"compact the history or wait for that, delete fewer keys at a time, or free space on the fullest member's disk", kv.ErrQuota)
 
 // A Request is an operation that asks for room.
@@ -45,13 +45,13 @@ func (q *Quota) Admit(ctx context.Context, batch []Request) Reservation {
 		}
 	}
 	paused := q.paceDeletion(ctx, limit, deleted)
-	reservation, err := q.awaitRoom(ctx, limit, batch)
+	reservation, err := q.awaitSpace(ctx, limit, batch)
 	reservation.paused = paused
 	for r := range pending(batch) {
 		if r.need.bytes > 0 {
 			r.Err = cmp.Or(err, r.refused)
 		}
-		if r.Err == errNoRoomToWrite {
+		if r.Err == errNoSpaceToWrite {
 			r.Err = cmp.Or(q.Refusal(), r.Err)
 		}
 	}
@@ -75,8 +75,8 @@ func (q *Quota) refuseGrowth(batch []Request) {
 	}
 }
 
-// awaitRoom waits until each request either fits or is refused.
-func (q *Quota) awaitRoom(ctx, limit context.Context, batch []Request) (Reservation, error) {
+// awaitSpace waits until each request either fits or is refused.
+func (q *Quota) awaitSpace(ctx, limit context.Context, batch []Request) (Reservation, error) {
 	for began := time.Now(); ; {
 		reservation, retry := q.budget.reserveAll(batch, began, q.follows)
 		if retry == nil {

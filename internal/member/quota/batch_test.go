@@ -34,7 +34,7 @@ func TestBatchLosesOnlyWhatCannotFit(t *testing.T) {
 	var b budget
 	measure(&b, 18)
 	batch, c, waits := claimBatch(&b, needOf(mib, false), needOf(9*mib, false), deletionOf(20*mib), need{}, deletionOf(mib))
-	for i, want := range []error{nil, errNoRoomToWrite, errNoRoomToDelete, nil, nil} {
+	for i, want := range []error{nil, errNoSpaceToWrite, errNoSpaceToDelete, nil, nil} {
 		if batch[i].refused != want {
 			t.Errorf("operation %d: %v, want %v", i, batch[i].refused, want)
 		}

@@ -104,15 +104,15 @@ func (b *budget) tryLocked(c *Reservation, n need, follows func() bool) (retry <
 		return nil, nil
 	}
 	if b.peersRefuseLocked(c, n, time.Now()) {
-		return nil, errNoRoomToDelete
+		return nil, errNoSpaceToDelete
 	}
 	switch ok, retry := b.reserveLocked(c, n); {
 	case ok || retry != nil:
 		return retry, nil
 	case !n.grows:
-		return nil, errNoRoomToDelete
+		return nil, errNoSpaceToDelete
 	case !follows():
-		return nil, errNoRoomToWrite
+		return nil, errNoSpaceToWrite
 	}
 	_, retry = b.reserveBeyondLocked(c, n) // the leader and a majority may have room
 	return retry, nil

@@ -43,21 +43,21 @@ func (q *Quota) ReserveExpiry(keys, keyBytes uint64) (ok, soon bool) {
 	bytes := expiryBytes(keys, keyBytes)
 	q.round.mu.Lock()
 	defer q.round.mu.Unlock()
-	if !q.budget.leavesRoomToCompact(q.round.reserved.bytes, bytes) {
-		return false, q.roomReturnsQuickly()
+	if !q.budget.leavesSpaceToCompact(q.round.reserved.bytes, bytes) {
+		return false, q.spaceReturnsQuickly()
 	}
 	c, ok, later := q.tryDeletion(bytes)
 	q.round.reserved.bytes += c.bytes
 	q.round.reserved.deep += c.deep
-	return ok, later && q.roomReturnsQuickly()
+	return ok, later && q.spaceReturnsQuickly()
 }
 
-// roomReturnsQuickly reports whether the store is not full, and its peers allow whole rounds.
-func (q *Quota) roomReturnsQuickly() bool {
+// spaceReturnsQuickly reports whether the store is not full, and its peers allow whole rounds.
+func (q *Quota) spaceReturnsQuickly() bool {
 	b := &q.budget
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return !q.Exceeded.Load() && (!b.limit.active.Load() || b.limit.room >= roundBytes)
+	return !q.Exceeded.Load() && (!b.limit.active.Load() || b.limit.freeBytes >= roundBytes)
 }
 
 // tryDeletion reserves room for a deletion that cannot wait. If later is true, it may fit after
@@ -77,7 +77,7 @@ func (q *Quota) tryDeletion(bytes int64) (c Reservation, ok, later bool) {
 func (q *Quota) PaceExpiry(ctx context.Context) {
 	q.Release(q.round.end())
 	// The flush of the previous round may be about to begin, so that Pebble still seems to rest.
-	if q.outrunsCompactions(roundBytes) || !q.budget.leavesRoomToCompact(q.cfg.Dir.Unflushed(), roundBytes) {
+	if q.outrunsCompactions(roundBytes) || !q.budget.leavesSpaceToCompact(q.cfg.Dir.Unflushed(), roundBytes) {
 		q.awaitCompactions(ctx, ctx, roundBytes)
 	}
 }

@@ -31,14 +31,14 @@ type missedLog struct {
 	// The entries from begin to before end exist only for followers. The state holds them durably.
 	begin, end uint64
 	pin        *raftlog.Pin // nil unless a snapshot is being taken
-	room       int64        // the latest result of roomForMissed
+	freeBytes  int64        // the latest result of spaceForMissed
 	// A follower that has not answered in term has no entry after silentAt.
 	term, silentAt uint64
 }
 
-// roomForMissed returns how many bytes of missed entries a disk may hold. They must be gone before
+// spaceForMissed returns how many bytes of missed entries a disk may hold. They must be gone before
 // the largest operation lacks room, and before the archive has to give up its part of the log.
-func roomForMissed(r datadir.Room) int64 {
+func spaceForMissed(r datadir.Space) int64 {
 	spare := r.Free - r.Reserve
 	switch {
 	case r.Inodes.Free < 2*r.Inodes.Reserve:
@@ -96,11 +96,11 @@ func (q *Quota) pinMissed() {
 
 // fitMissed deletes the missed entries that are of no use or exceed a limit, given a measurement of
 // the disk. It reports whether that may have freed space.
-func (q *Quota) fitMissed(r datadir.Room) bool {
+func (q *Quota) fitMissed(r datadir.Space) bool {
 	m := &q.missed
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.room = roomForMissed(r)
+	m.freeBytes = spaceForMissed(r)
 	if m.begin >= m.end && m.pin == nil {
 		return false
 	}
@@ -119,7 +119,7 @@ const noneMissed = math.MaxUint64
 func (q *Quota) oldestMissedLocked() uint64 {
 	m := &q.missed
 	self, _, leads := q.cfg.Node.Leader()
-	if !leads || m.room == 0 {
+	if !leads || m.freeBytes == 0 {
 		return noneMissed
 	}
 	first, err := q.cfg.Dir.Log.FirstIndex()
@@ -131,7 +131,7 @@ func (q *Quota) oldestMissedLocked() uint64 {
 	}
 	state := q.cfg.Dir.StateBytes()
 	entries := min(q.cfg.MissedEntries, uint64(state/stateBytesPerEntry))
-	limit := max(first, q.tailStart(min(m.room, state/missedShare), entries))
+	limit := max(first, q.tailStart(min(m.freeBytes, state/missedShare), entries))
 	oldest := uint64(noneMissed)
 	for _, s := range q.cfg.Node.Configuration().Servers {
 		// A follower whose position is unknown gets all that the limits allow, until that cannot be enough.

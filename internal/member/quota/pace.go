@@ -69,12 +69,12 @@ func (q *Quota) awaitCompactions(ctx, limit context.Context, bytes int64) {
 }
 
 func (q *Quota) outrunsCompactions(bytes int64) bool {
-	return q.budget.tight.Load() && !q.budget.leavesRoomToCompact(q.cfg.Dir.State.Backlog(), bytes)
+	return q.budget.tight.Load() && !q.budget.leavesSpaceToCompact(q.cfg.Dir.State.Backlog(), bytes)
 }
 
-// leavesRoomToCompact reports whether a backlog can still be copied after a deletion has added so
+// leavesSpaceToCompact reports whether a backlog can still be copied after a deletion has added so
 // many bytes to it.
-func (b *budget) leavesRoomToCompact(backlog, bytes int64) bool {
+func (b *budget) leavesSpaceToCompact(backlog, bytes int64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	step := disk.Step(b.disk.Total)

@@ -12,29 +12,29 @@ func TestDeletionRoom(t *testing.T) {
 	for _, c := range []struct {
 		free, reserve int64
 		want          uint64
-	}{{1024, 512, 0}, {1000, 512, 436 * mib}, {128, 64, 0}, {60, 16, 28 * mib}, {14, 16, 5 * mib}, {35, 512, 2208 << 10}, {3, 16, 160 << 10}, {0, 16, noRoom}} {
-		if got := deletionRoom(datadir.Supply{Limit: disk.Limit{Free: c.free * mib, Total: 1 << 40}, Reserve: c.reserve * mib}); got != c.want {
+	}{{1024, 512, 0}, {1000, 512, 436 * mib}, {128, 64, 0}, {60, 16, 28 * mib}, {14, 16, 5 * mib}, {35, 512, 2208 << 10}, {3, 16, 160 << 10}, {0, 16, noSpace}} {
+		if got := deletionSpace(datadir.Supply{Limit: disk.Limit{Free: c.free * mib, Total: 1 << 40}, Reserve: c.reserve * mib}); got != c.want {
 			t.Errorf("deletionRoom with %d MiB free and %d MiB reserved = %d, want %d", c.free, c.reserve, got, c.want)
 		}
 	}
 }
 
 func TestLeastRoom(t *testing.T) {
-	lasting := func(rooms []uint64) (reports []report) {
-		for _, room := range rooms {
-			r := report{room: room}
-			if room < uselessRoom {
+	lasting := func(reported []uint64) (reports []report) {
+		for _, freeBytes := range reported {
+			r := report{freeBytes: freeBytes}
+			if freeBytes < uselessSpace {
 				r.at = r.useful.Add(recoversWithin)
 			}
 			reports = append(reports, r)
 		}
 		return reports
 	}
-	if got := minFree([]report{{room: 50 * mib}, {room: 50 * mib}, {room: 20 << 10}}, 0, false); got != 20<<10 {
+	if got := minFree([]report{{freeBytes: 50 * mib}, {freeBytes: 50 * mib}, {freeBytes: 20 << 10}}, 0, false); got != 20<<10 {
 		t.Errorf("a minority has only just run out of room, and the limit is %d", got)
 	}
 	for name, c := range map[string]struct {
-		rooms        []uint64
+		reported     []uint64
 		leaderIsFull bool
 		want         uint64
 	}{
@@ -42,20 +42,20 @@ func TestLeastRoom(t *testing.T) {
 		"a minority is low":            {[]uint64{0, 0, 50 * mib}, false, 0},
 		"the leader is full":           {[]uint64{50 * mib, 0, 0}, true, 50 * mib},
 		"a majority is low":            {[]uint64{0, 90 * mib, 50 * mib}, false, 50 * mib},
-		"a minority has no room":       {[]uint64{90 * mib, 70 * mib, noRoom}, true, 70 * mib},
-		"only the leader has no room":  {[]uint64{noRoom, 0, 0}, true, 0},
-		"a majority has no room":       {[]uint64{0, noRoom, noRoom}, false, noRoom},
+		"a minority has no room":       {[]uint64{90 * mib, 70 * mib, noSpace}, true, 70 * mib},
+		"only the leader has no room":  {[]uint64{noSpace, 0, 0}, true, 0},
+		"a majority has no room":       {[]uint64{0, noSpace, noSpace}, false, noSpace},
 		"a minority has almost none":   {[]uint64{50 * mib, 50 * mib, 20 << 10}, false, 50 * mib},
 		"a majority has almost none":   {[]uint64{50 * mib, 30 << 10, 20 << 10}, false, 30 << 10},
 		"the configuration is unknown": {nil, true, 0},
 	} {
-		if got := minFree(lasting(c.rooms), 0, c.leaderIsFull); got != c.want {
+		if got := minFree(lasting(c.reported), 0, c.leaderIsFull); got != c.want {
 			t.Errorf("%s: %d, want %d", name, got, c.want)
 		}
 	}
-	for _, room := range []uint64{0, noRoom, 50 * mib} {
-		if got := minFree(lasting([]uint64{0, 0, room}), 1, false); got != room {
-			t.Errorf("with an absent voter, the other follower reports %d, and the limit is %d", room, got)
+	for _, freeBytes := range []uint64{0, noSpace, 50 * mib} {
+		if got := minFree(lasting([]uint64{0, 0, freeBytes}), 1, false); got != freeBytes {
+			t.Errorf("with an absent voter, the other follower reports %d, and the limit is %d", freeBytes, got)
 		}
 	}
 }

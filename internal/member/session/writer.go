@@ -334,7 +334,7 @@ func (w *Writer) ready(ctx context.Context) bool {
 //
 // If batches spend much of their time in the network, operations wait only for a fraction of it.
 func (w *Writer) worthLocked() bool {
-	return len(w.queue) > 0 && w.window.Room() &&
+	return len(w.queue) > 0 && w.window.CanSend() &&
 		(w.awaited <= fewOps || w.queued >= int64(w.cfg.FullBatch) || w.window.Wide() && w.window.Due())
 }
 
@@ -415,7 +415,7 @@ func (b *openBatch) answer(res *command.BatchResult, maybe bool, err error) (cro
 	for i, p := range b.ops {
 		a := Answer{Err: err, Sent: b.sent}
 		if err == nil {
-			if a.Result = res.Ops[i]; a.Result.Status == command.NoRoom {
+			if a.Result = res.Ops[i]; a.Result.Status == command.NoSpace {
 				crowded = append(crowded, p)
 				continue
 			}

@@ -294,7 +294,7 @@ func TestAbandonedOperationIsDropped(t *testing.T) {
 			Commit: func(ctx context.Context, batch []byte) (*command.BatchResult, bool, error) {
 				committed <- len(batch)
 				<-answer
-				return &command.BatchResult{Ops: []command.OpResult{{Status: command.NoRoom}}}, false, nil
+				return &command.BatchResult{Ops: []command.OpResult{{Status: command.NoSpace}}}, false, nil
 			},
 			Ended: func(ctx, limit context.Context) error { return errors.Join(context.Cause(ctx), context.Cause(limit)) }})
 		caller, leave := context.WithCancel(t.Context())

@@ -225,9 +225,9 @@ func (m *matches) want(c store.IndexedChange) store.Wanted {
 func (h *Hub) dealLocked(c kv.Change, to []*Watcher) {
 	s := &shared{Change: c, size: sizeOf(&c), common: len(to) > 1, hub: h}
 	s.refs.Store(1) // this function's own reference
-	room := h.bytes.Add(s.size) <= h.limits.QueueBytes
+	fits := h.bytes.Add(s.size) <= h.limits.QueueBytes
 	for _, w := range to {
-		if _, ok := h.members[w]; ok && (!room || !w.push(s)) && h.detachLocked(w, c.Revision-1) {
+		if _, ok := h.members[w]; ok && (!fits || !w.push(s)) && h.detachLocked(w, c.Revision-1) {
 			h.demoted.Add(1)
 		}
 	}

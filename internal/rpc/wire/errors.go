@@ -20,10 +20,10 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// ErrNoRoom is the error for an operation in a batch (KV.Write) that was not executed, because the
+// ErrNoSpace is the error for an operation in a batch (KV.Write) that was not executed, because the
 // operations before it required too much work. Package client resends the operation in a later
 // batch.
-var ErrNoRoom = fmt.Errorf("%w: the batch has no room for this operation; send it in another batch", kv.ErrOverloaded)
+var ErrNoSpace = fmt.Errorf("%w: the batch has no room for this operation; send it in another batch", kv.ErrOverloaded)
 
 // table maps each sentinel error to its gRPC code and its reason. The first row that matches an
 // error is used. ErrOutcomeUnknown comes last, because any kv.Error can match it. The reasons are
@@ -43,7 +43,7 @@ var table = []struct {
 	{kv.ErrTooLarge, codes.InvalidArgument, "TOO_LARGE"},
 	{kv.ErrInvalidArgument, codes.InvalidArgument, "INVALID_ARGUMENT"},
 	{kv.ErrInvalidConfig, codes.FailedPrecondition, "INVALID_CONFIG"},
-	{ErrNoRoom, codes.ResourceExhausted, "NO_ROOM"}, // before ErrOverloaded, which it also matches
+	{ErrNoSpace, codes.ResourceExhausted, "NO_ROOM"}, // before ErrOverloaded, which it also matches
 	{kv.ErrOverloaded, codes.ResourceExhausted, "OVERLOADED"},
 	{kv.ErrQuota, codes.ResourceExhausted, "QUOTA"},
 	{kv.ErrRemoved, codes.FailedPrecondition, "REMOVED"},

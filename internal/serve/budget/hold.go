@@ -11,7 +11,7 @@ const maxRecent = 8 * time.Second
 // Hold is one transfer's share of a Room. One goroutine at a time may enlarge it, and any may
 // release it. A nil *Hold has no limit.
 type Hold struct {
-	room     *Semaphore
+	budget   *Semaphore
 	client   *Client
 	deadline time.Time // for all its waits together
 
@@ -32,7 +32,7 @@ type Demand struct {
 }
 
 // Hold returns an empty Hold for a transfer of c.
-func (r *Semaphore) Hold(c *Client) *Hold { return &Hold{room: r, client: c} }
+func (r *Semaphore) Hold(c *Client) *Hold { return &Hold{budget: r, client: c} }
 
 // counted returns how much room n bytes need.
 func (r *Semaphore) counted(n int) int {
@@ -47,9 +47,9 @@ func (h *Hold) Resize(n int) bool {
 	if h == nil {
 		return true
 	}
-	h.room.mu.Lock()
-	defer h.room.mu.Unlock()
-	return h.resizeLocked(h.room.counted(n))
+	h.budget.mu.Lock()
+	defer h.budget.mu.Unlock()
+	return h.resizeLocked(h.budget.counted(n))
 }
 
 // Cover is like Resize, but gives nothing back.
@@ -57,16 +57,16 @@ func (h *Hold) Cover(n int) bool {
 	if h == nil || n <= Small {
 		return true
 	}
-	h.room.mu.Lock()
-	defer h.room.mu.Unlock()
-	return h.resizeLocked(max(h.bytes, h.room.counted(n)))
+	h.budget.mu.Lock()
+	defer h.budget.mu.Unlock()
+	return h.resizeLocked(max(h.bytes, h.budget.counted(n)))
 }
 
 func (h *Hold) resizeLocked(n int) bool {
 	if n == h.bytes {
 		return true
 	}
-	r, to := h.room, h.lane
+	r, to := h.budget, h.lane
 	hadTurn := h.bytes > 0 && (h.lane != &r.medium || n <= Medium)
 	if !hadTurn {
 		to = r.vacantLocked(h.client, n)
@@ -98,7 +98,7 @@ func (h *Hold) Await(ctx context.Context, n int) error {
 		return nil
 	}
 	h.Release()
-	r := h.room
+	r := h.budget
 	var late <-chan time.Time
 	if r.cfg.MaxWait > 0 {
 		if h.deadline.IsZero() {
@@ -144,8 +144,8 @@ func (h *Hold) Watch(period time.Duration, wanted func(Demand)) {
 	if h == nil {
 		return
 	}
-	h.room.mu.Lock()
-	defer h.room.mu.Unlock()
+	h.budget.mu.Lock()
+	defer h.budget.mu.Unlock()
 	if h.bytes == 0 {
 		return
 	}
@@ -162,13 +162,13 @@ func (h *Hold) Watch(period time.Duration, wanted func(Demand)) {
 // recheck ends a period, and begins the next.
 func (h *Hold) recheck() {
 	var demand Demand
-	h.room.mu.Lock()
+	h.budget.mu.Lock()
 	if h.check != nil {
 		h.check.Reset(h.period)
-		demand = h.room.demandLocked(h)
+		demand = h.budget.demandLocked(h)
 	}
 	wanted := h.wanted
-	h.room.mu.Unlock()
+	h.budget.mu.Unlock()
 	if demand.Any {
 		wanted(demand)
 	}
@@ -176,7 +176,7 @@ func (h *Hold) recheck() {
 
 // StepAside moves a watched hold into the lane for slow transfers, if it is slow and that has room.
 func (h *Hold) StepAside() {
-	r := h.room
+	r := h.budget
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if h.check != nil && h.lane != &r.slow && time.Since(h.began) > 2*fastTransfer && h.bytes <= r.slow.free {
@@ -190,8 +190,8 @@ func (h *Hold) Rest() {
 	if h == nil {
 		return
 	}
-	h.room.mu.Lock()
-	defer h.room.mu.Unlock()
+	h.budget.mu.Lock()
+	defer h.budget.mu.Unlock()
 	h.restLocked()
 }
 
@@ -207,7 +207,7 @@ func (h *Hold) restLocked() {
 	if took <= fastTransfer {
 		h.client.pace = fast
 	}
-	r := h.room
+	r := h.budget
 	if h.due.IsZero() || time.Until(h.due) > 0 { // otherwise the deadline has cut the transfer short
 		r.recent -= r.recent / 16
 	}
@@ -219,15 +219,15 @@ func (h *Hold) Release() {
 	if h == nil {
 		return
 	}
-	h.room.mu.Lock()
-	defer h.room.mu.Unlock()
+	h.budget.mu.Lock()
+	defer h.budget.mu.Unlock()
 	h.restLocked()
 	h.resizeLocked(0)
 }
 
 // Forfeit is like Release, for a client that has stalled.
 func (h *Hold) Forfeit() {
-	r := h.room
+	r := h.budget
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if h.check == nil { // the client has just finished

@@ -28,8 +28,8 @@ const (
 
 // Answers takes room for the messages of one call. Its zero value has no limit.
 type Answers struct {
-	call *call
-	room *budget.Semaphore
+	call   *call
+	budget *budget.Semaphore
 }
 
 // AnswersOf returns the Answers of a handler's call. They have no limit unless its connection is
@@ -54,7 +54,7 @@ func (a Answers) hold() *budget.Hold {
 	}
 	hold := a.call.next.Load()
 	if hold == nil {
-		hold = a.room.Hold(&a.call.conn.downloader)
+		hold = a.budget.Hold(&a.call.conn.downloader)
 		a.call.next.Store(hold)
 	}
 	return hold
@@ -88,7 +88,7 @@ func (a Answers) AwaitAlive(ctx context.Context, n int, period time.Duration, al
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	hold := a.room.Hold(&a.call.conn.downloader) // not in call.next, where the small messages would take it
+	hold := a.budget.Hold(&a.call.conn.downloader) // not in call.next, where the small messages would take it
 	granted := make(chan error, 1)
 	go func() {
 		err := hold.Await(ctx, int(bufferBytes(int64(n))))

@@ -12,10 +12,10 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// withRoom is a Backend whose reads return a large value only once the call's next message has room
-// for it. Without room, they drop the value, wait, and read it again. withRoom lies below the checks
+// withBudget is a Backend whose reads return a large value only once the call's next message has room
+// for it. Without room, they drop the value, wait, and read it again. withBudget lies below the checks
 // of rights and the audit log, so those see each call once.
-type withRoom struct {
+type withBudget struct {
 	Backend
 	answers *budget.Semaphore
 }
@@ -40,7 +40,7 @@ func revisionOf[O kv.GetOption](opts []O) kv.Revision {
 	return o.Revision
 }
 
-func (b withRoom) Get(ctx context.Context, key string, opts ...kv.GetOption) (kv.Item, error) {
+func (b withBudget) Get(ctx context.Context, key string, opts ...kv.GetOption) (kv.Item, error) {
 	slot := hint.WithSlot(ctx)
 	defer slot.Release()
 	for reading := context.Context(slot); ; reading = ctx { // a second read has room, and so needs no slot
@@ -67,7 +67,7 @@ func (b withRoom) Get(ctx context.Context, key string, opts ...kv.GetOption) (kv
 
 // ReadMany waits only for its first key. At a later one without room, it ends early, so that small
 // values do not wait.
-func (b withRoom) ReadMany(ctx context.Context, keys []string, fn func(kv.Item, error) bool, opts ...kv.ReadOption) error {
+func (b withBudget) ReadMany(ctx context.Context, keys []string, fn func(kv.Item, error) bool, opts ...kv.ReadOption) error {
 	answers := netlimit.AnswersOf(ctx, b.answers)
 	slot := hint.WithSlot(ctx)
 	for reading := context.Context(slot); ; reading = ctx {
@@ -98,7 +98,7 @@ const itemFraming = 32
 
 // Scan needs the option ReadAt, and a loop that sends each large item at once. It leaves the
 // backend's loop for each wait, because that loop keeps its latest values in memory.
-func (b withRoom) Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) iter.Seq2[kv.Item, error] {
+func (b withBudget) Scan(ctx context.Context, r kv.Range, opts ...kv.ScanOption) iter.Seq2[kv.Item, error] {
 	answers := netlimit.AnswersOf(ctx, b.answers)
 	if !answers.Limited() {
 		return b.Backend.Scan(ctx, r, opts...)
@@ -188,7 +188,7 @@ func (s *scanRest) options() []kv.ScanOption {
 }
 
 // Write repeats a transaction that only reads, until its result has room.
-func (b withRoom) Write(ctx context.Context, batch *session.RemoteBatch) ([]session.RemoteResult, error) {
+func (b withBudget) Write(ctx context.Context, batch *session.RemoteBatch) ([]session.RemoteResult, error) {
 	w := &batch.Writes[0]
 	if !batch.Single() || w.Kind != command.Txn || !w.Txn.ReadOnly() {
 		return b.Backend.Write(ctx, batch)

@@ -47,7 +47,7 @@ type Port struct {
 // Serve closes l. It returns nil once done is closed. budget is the memory that is left for the store.
 func (p *Port) Serve(l net.Listener, budget int64, done <-chan struct{}) error {
 	conns := max(8, min(int(budget/connectionBytes), p.Limits.Limit()*3/4)) // some are left for gRPC
-	shared := &limits{uploads: newRoom(budget), answers: newRoom(budget), polls: make(wait.Slots, conns*7/8)}
+	shared := &limits{uploads: newBudget(budget), answers: newBudget(budget), polls: make(wait.Slots, conns*7/8)}
 	links := listener{Listener: l, port: p, own: netlimit.New(l, conns), limits: shared}
 	serving, stop := context.WithCancelCause(context.Background())
 	srv := &http.Server{

@@ -20,10 +20,10 @@ const (
 	maxWait = 10 * time.Second
 )
 
-// newRoom returns the room for uploads or for answers, for a store with this budget of memory. It
+// newBudget returns the room for uploads or for answers, for a store with this budget of memory. It
 // limits the waiting requests too, because each keeps its connection. That takes about 100 KiB, and
 // for an upload as much again in the kernel.
-func newRoom(memory int64) *budget.Semaphore {
+func newBudget(memory int64) *budget.Semaphore {
 	bytes := int(min(max(memory/16, 4<<20), 64<<20))
 	return budget.New(budget.Config{
 		Bytes:      bytes,

@@ -8,7 +8,7 @@ import (
 // Problem is the worst problem that a leader tells its followers. It is zero if there is none.
 type Problem struct {
 	Kind   ProblemKind
-	Member string // for ProblemNoRoom and ProblemFewStore: one that refuses entries
+	Member string // for ProblemNoSpace and ProblemFewStore: one that refuses entries
 	Text   string
 }
 
@@ -19,7 +19,7 @@ type ProblemKind uint32
 // These numbers are part of the protocol between members.
 const (
 	ProblemOther      ProblemKind = 1
-	ProblemNoRoom     ProblemKind = 2 // a member refuses entries, because it waits for a repair and its disk is full
+	ProblemNoSpace    ProblemKind = 2 // a member refuses entries, because it waits for a repair and its disk is full
 	ProblemFewStore   ProblemKind = 3 // the cluster cannot commit without such members
 	ProblemFewVoters  ProblemKind = 4 // the cluster has fewer voters than it wants
 	ProblemOneZone    ProblemKind = 5 // it would not survive the loss of a zone, although it could
@@ -28,15 +28,15 @@ const (
 	ProblemUnheard    ProblemKind = 8 // a voter has not answered the new leader yet
 )
 
-// The command and the status page look for storesNothing in a verdict; see AboutRoom.
+// The command and the status page look for storesNothing in a verdict; see AboutSpace.
 const storesNothing = " stores no entries, because it waits for a repair and its disk is full"
 
 func otherProblem(format string, args ...any) Problem {
 	return Problem{Kind: ProblemOther, Text: fmt.Sprintf(format, args...)}
 }
 
-func (p Problem) aboutRoom() bool { return p.Kind == ProblemNoRoom || p.Kind == ProblemFewStore }
+func (p Problem) aboutSpace() bool { return p.Kind == ProblemNoSpace || p.Kind == ProblemFewStore }
 
-// AboutRoom reports whether the reason of a verdict, as the command and the page get it, names a
+// AboutSpace reports whether the reason of a verdict, as the command and the page get it, names a
 // member that refuses entries.
-func AboutRoom(reason string) bool { return strings.Contains(reason, storesNothing) }
+func AboutSpace(reason string) bool { return strings.Contains(reason, storesNothing) }

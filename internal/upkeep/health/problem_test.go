@@ -16,7 +16,7 @@ func TestProblems(t *testing.T) {
 	}{
 		{func(*Leading) {}, Problem{}},
 		{func(l *Leading) { l.SlowCommits = true }, Problem{ProblemOther, "", "writes are slow to commit"}},
-		{func(l *Leading) { l.Members[1].Full = true }, Problem{ProblemNoRoom, "b", full}},
+		{func(l *Leading) { l.Members[1].Full = true }, Problem{ProblemNoSpace, "b", full}},
 		{func(l *Leading) {
 			l.Members[2].Full = true
 			l.Members[1].Full = true

@@ -56,7 +56,7 @@ func (v Verdict) topic() Topic {
 	switch t := topicOfCause[v.Cause]; {
 	case v.Advice == "":
 		return ""
-	case v.State == Healthy, AboutRoom(v.Reason): // a healthy member advises only about a state that it has kept
+	case v.State == Healthy, AboutSpace(v.Reason): // a healthy member advises only about a state that it has kept
 		return TopicDamage
 	case strings.HasPrefix(v.Reason, expireLate), strings.Contains(v.Reason, Clearing):
 		return TopicLateExpiry
@@ -72,7 +72,7 @@ func TopicOf(v Verdict, f *Facts) Topic {
 	switch {
 	case v.Cause == CauseQuota && f.Lacks != "":
 		return TopicDisk
-	case v.Cause == CauseMember && strings.HasPrefix(v.Reason, f.Leader.Problem.Text) && f.Leader.Problem.aboutRoom():
+	case v.Cause == CauseMember && strings.HasPrefix(v.Reason, f.Leader.Problem.Text) && f.Leader.Problem.aboutSpace():
 		return TopicDamage
 	case v.Cause == CauseNoQuorum, len(f.voteless(v.Cause)) > 0:
 		return topicOfOutage(f.absentVoters())

@@ -80,7 +80,7 @@ func (b *background) failed(err error) {
 		}
 		return
 	}
-	if !errors.Is(err, ErrNoRoom) { // the member reports its full disk, and Pebble may never need this compaction again
+	if !errors.Is(err, ErrNoSpace) { // the member reports its full disk, and Pebble may never need this compaction again
 		b.note(CompactionFail, err)
 	}
 	if oserr.DiskFull(err) { // package disk has paused, and other compactions may free space

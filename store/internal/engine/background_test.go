@@ -28,7 +28,7 @@ func TestCompactionsTakeTurnsInTheReserve(t *testing.T) {
 	check("with plenty of room", 2)
 	work.inReserve.Store(true)
 	check("in the reserve", 1)
-	work.compacted(compactionOf(7, ErrNoRoom))
+	work.compacted(compactionOf(7, ErrNoSpace))
 	work.compacted(compactionOf(8, nil))
 	check("while one compaction fails", 2)
 	work.compacted(compactionOf(7, nil))

@@ -32,7 +32,7 @@ func (j *jobs) began() {
 
 func (j *jobs) ended(err error) {
 	nextBy := time.Now().Add(gapBetweenJobs)
-	if errors.Is(err, ErrNoRoom) {
+	if errors.Is(err, ErrNoSpace) {
 		nextBy = nextBy.Add(RetryPause)
 	}
 	j.mu.Lock()

@@ -13,8 +13,8 @@ import (
 //
 // A compaction asks for space as it writes, because Pebble does not report its size in advance.
 
-// ErrNoRoom ends a compaction. Pebble deletes its output, and tries again later.
-var ErrNoRoom = errors.New("the rest of the disk is reserved for the log and for flushes")
+// ErrNoSpace ends a compaction. Pebble deletes its output, and tries again later.
+var ErrNoSpace = errors.New("the rest of the disk is reserved for the log and for flushes")
 
 // Unflushed returns about how many bytes have been committed, and are not in a file yet.
 func (e *Engine) Unflushed() int64 {
@@ -30,8 +30,8 @@ func (u *unflushed) ended() { u.flushed.Store(u.flushing.Load()) }
 // rationedFS fails the writes of compactions for which there is no room.
 type rationedFS struct {
 	vfs.FS
-	room   func() int64
-	ration atomic.Int64 // what may be written before room is called again
+	freeBytes func() int64
+	ration    atomic.Int64 // what may be written before room is called again
 }
 
 // compactionCategory is Pebble's category for writes made by a compaction.
@@ -55,9 +55,9 @@ func (r *rationedFS) take(bytes int64) error {
 	if r.ration.Add(-bytes) >= 0 {
 		return nil
 	}
-	left := r.room() - bytes
+	left := r.freeBytes() - bytes
 	if left < 0 {
-		return ErrNoRoom
+		return ErrNoSpace
 	}
 	r.ration.Store(min(left/8, largestRation))
 	return nil

@@ -43,11 +43,11 @@ func (x *Index) Arrange(ctx context.Context, idle bool) (bool, error) {
 		return false, nil
 	}
 	compacted, _, watermark := x.pieces()
-	room, pace := x.room(), newPacer(ctx)
+	space, pace := x.space(), newPacer(ctx)
 	if idle {
 		pace.ratio = 1.0 / 8
 	}
-	budget := room.budget(toTidy)
+	budget := space.budget(toTidy)
 	if x.merging() && x.erasing() { // the erasure continues the merge, at its own pace
 		return false, nil
 	}
@@ -67,7 +67,7 @@ func (x *Index) Arrange(ctx context.Context, idle bool) (bool, error) {
 	switch {
 	case err != nil:
 		return false, err
-	case p != nil && p.live() < budget && room.outlasts(p.live()):
+	case p != nil && p.live() < budget && space.outlasts(p.live()):
 		return true, x.move(pace, p, watermark)
 	case budget > x.sizes.mergeSpace():
 		budget = maxRunBytes

@@ -88,7 +88,7 @@ func (e *erasure) pacer() *pacer {
 // sparesWriters returns an error if a copy of so many bytes would make the disk count as full, which
 // refuses writes. If the disk is full already, the copy may use the reserve like any other that frees
 // space.
-func (r Room) sparesWriters(bytes int64) error {
+func (r Space) sparesWriters(bytes int64) error {
 	if r.Spare > 0 && r.Spare < bytes {
 		return fmt.Errorf("%w to copy %d bytes, because the disk is nearly full", errNoSpace, bytes)
 	}
@@ -124,7 +124,7 @@ func (x *Index) rewriteNext(pace *pacer, next *uint64, last uint64) (bool, error
 		if p.gone == 0 || p.next <= *next || max(p.first, *next) > last {
 			continue
 		}
-		if err := x.room().sparesWriters(min(p.live(), maxUnflushed)); err != nil { // a merge frees its input as it goes
+		if err := x.space().sparesWriters(min(p.live(), maxUnflushed)); err != nil { // a merge frees its input as it goes
 			return false, err
 		}
 		if err := x.replace(pace, &p, edge, &steps); err != nil {
@@ -205,8 +205,8 @@ func (e *erasure) touch(t engine.Span) (err error) {
 // rows too would leave unused values in their files, for the next erasure to find.
 func (e *erasure) copyValues(t engine.Span, files engine.ValueFiles) (err error) {
 	size, err := e.x.eng.SizeBetween(t.Lower, t.Upper)
-	room := e.x.room()
-	if err = cmp.Or(err, room.sparesWriters(size), room.mayFree(size)); err != nil {
+	space := e.x.space()
+	if err = cmp.Or(err, space.sparesWriters(size), space.mayFree(size)); err != nil {
 		return err
 	}
 	w := e.x.newBatchWriter(e.pacer())

@@ -77,7 +77,7 @@ func (f *Filler) Loaded(item *kv.Item) {
 }
 
 func recordBytes(item *kv.Item) int {
-	return recordHead + versionRoom + placeBytes + len(item.Key) + len(item.Value)
+	return recordHead + versionSpace + placeBytes + len(item.Key) + len(item.Value)
 }
 
 // Finish offers the page that the scan of span has found. f must not be used afterwards.
@@ -169,7 +169,7 @@ func (f *Filler) addPart(span row.Span, p Page, items []kv.Item, versions []row.
 func (f *Filler) addItems(c *cachedRange, items []kv.Item, versions []row.Version, again bool) bool {
 	m := &f.x.mu
 	for i := range items {
-		if m.full() || (!again && !m.roomy()) {
+		if m.full() || (!again && !m.hasSpace()) {
 			return false
 		}
 		item := &items[i]

@@ -55,7 +55,7 @@ func (x *Index) Remove(ctx context.Context, compacted uint64, exact bool) (bool,
 		return false, err
 	}
 	x.uncleared = nil
-	if err := exceptNoRoom(x.dropAllDeleted(ctx, edge), &x.uncleared); err != nil {
+	if err := exceptNoSpace(x.dropAllDeleted(ctx, edge), &x.uncleared); err != nil {
 		return false, err
 	}
 	if x.uncleared == nil { // otherwise the collector has to make room, and the next call goes on

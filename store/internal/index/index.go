@@ -31,12 +31,12 @@ import (
 // Invariant: if a key is in memory, so is its newest version as of the newest committed batch.
 // Otherwise, the key's row is up to date.
 type Index struct {
-	eng         *engine.Engine
-	db          *pebble.DB // eng.db
-	sizes       sizes
-	full        func()      // wakes the janitor, which calls Write
-	measureRoom func() Room // see Options.Room
-	copies      copies
+	eng          *engine.Engine
+	db           *pebble.DB // eng.db
+	sizes        sizes
+	full         func()       // wakes the janitor, which calls Write
+	measureSpace func() Space // see Options.Room
+	copies       copies
 
 	// writing is held while the rows of keys are being written or removed. A walk holds it for reading
 	// while it begins, so that each changed key is either waiting in memory or has its row.
@@ -99,7 +99,7 @@ type keyRow struct{ key, value []byte }
 // New returns an index of e, which must be loaded before use. The index calls full when Write should be called
 // soon. full must not block.
 func New(e *engine.Engine, o Options, full func()) *Index {
-	x := &Index{eng: e, db: e.DB, sizes: o.sizes(), full: full, measureRoom: o.Room}
+	x := &Index{eng: e, db: e.DB, sizes: o.sizes(), full: full, measureSpace: o.Space}
 	x.mu.memory, x.mu.gaps.limit, x.mu.births = newMemory(x.sizes.memory/2), x.sizes.gaps, new(births)
 	x.digests.building = wait.NewLock()
 	runtime.AddCleanup(x, blocks.free, x.mu.allocated) // runs once x is unreachable, so no method of x can still be using the blocks

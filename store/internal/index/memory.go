@@ -78,9 +78,9 @@ const (
 	recordValued   = 1 << 1 // it contains the value
 	recordReplaced = 1 << 2 // its key has a newer record
 
-	// versionRoom is the minimum space reserved for a version. It is enough for a few hundred changes
+	// versionSpace is the minimum space reserved for a version. It is enough for a few hundred changes
 	// to a key. After that, the key needs a new record.
-	versionRoom = 56
+	versionSpace = 56
 
 	// blockBytes is the unit of allocation. A larger cache has more blocks, and a small one has smaller blocks.
 	blockBytes = 1 << 20
@@ -96,8 +96,10 @@ func newMemory(limit int) memory {
 
 func (m *memory) full() bool { return m.young.bytes >= m.limit }
 
-// roomy reports whether there is plenty of room: nothing has been dropped recently, or young is less than half full.
-func (m *memory) roomy() bool { return m.old.places == nil && !m.full() || m.young.bytes < m.limit/2 }
+// hasSpace reports whether there is plenty of room: nothing has been dropped recently, or young is less than half full.
+func (m *memory) hasSpace() bool {
+	return m.old.places == nil && !m.full() || m.young.bytes < m.limit/2
+}
 
 // keeps reports whether a value is small enough to be cached.
 func (m *memory) keeps(value []byte) bool { return len(value) <= max(4<<10, m.limit/8) }
@@ -153,7 +155,7 @@ func (m *memory) change(c *row.Change) {
 	key := []byte(c.Key)
 	s := m.spot(key)
 	var value []byte
-	if c.Live() && m.keeps(c.Value) && (m.roomy() || (m.young.bytes < m.limit*5/4 && m.inDemand(c, s.record))) {
+	if c.Live() && m.keeps(c.Value) && (m.hasSpace() || (m.young.bytes < m.limit*5/4 && m.inDemand(c, s.record))) {
 		value = c.Value
 		if value == nil {
 			value = []byte{}
@@ -203,7 +205,7 @@ func (m *memory) put(s spot, key []byte, v *row.Version, value []byte) (place, r
 // add creates a record in young.
 func (m *memory) add(hash uint64, key []byte, version, value int) (place, record) {
 	g := &m.young
-	version = max(version, versionRoom)
+	version = max(version, versionSpace)
 	n := recordHead + len(key) + version + value
 	p := m.reserve(n)
 	g.bytes += n + placeBytes

@@ -88,12 +88,12 @@ func (x *Index) beginMerge(pieces []piece) error {
 // step decrements *steps.
 func (x *Index) finishMerge(pace *pacer, steps *int) error {
 	for ; x.merging() && *steps > 0; *steps-- {
-		room := x.room()
+		space := x.space()
 		p, _ := x.pieceAt(x.layout.Load().Merge.First)
-		if err := room.mayFree(spaceForMerge(room, p.live()-int64(x.merge.kept.bytes))); err != nil {
+		if err := space.mayFree(spaceForMerge(space, p.live()-int64(x.merge.kept.bytes))); err != nil {
 			return err
 		}
-		if err := x.mergeStep(pace, room.budget(toFree)); err != nil {
+		if err := x.mergeStep(pace, space.budget(toFree)); err != nil {
 			return err
 		}
 	}
@@ -102,8 +102,8 @@ func (x *Index) finishMerge(pace *pacer, steps *int) error {
 
 // spaceForMerge returns the least free disk space that a merge needs if it has left bytes to copy.
 // It needs all of that if a snapshot or a checkpoint keeps its input files from being deleted.
-func spaceForMerge(room Room, left int64) int64 {
-	if room.held() {
+func spaceForMerge(space Space, left int64) int64 {
+	if space.held() {
 		return left
 	}
 	return min(left, maxCopyBytes)
@@ -121,7 +121,7 @@ func (x *Index) mergeStep(pace *pacer, budget int64) error {
 		return err
 	case done:
 		return x.endMerge(pace, &p, old)
-	case int64(x.merge.held) >= min(int64(len(old))*x.sizes.releaseBytes, x.room().budget(toTidy)/2):
+	case int64(x.merge.held) >= min(int64(len(old))*x.sizes.releaseBytes, x.space().budget(toTidy)/2):
 		return x.release(pace, old)
 	}
 	return nil

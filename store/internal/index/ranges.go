@@ -168,12 +168,12 @@ func (m *memory) addRange(c cachedRange, again bool) {
 		set = &m.old.ranges
 	}
 	// The ranges lie on the Go heap, and even a small store has any number of empty ones.
-	room := max(m.limit/3, 2<<10)
+	freeBytes := max(m.limit/3, 2<<10)
 	tooMany := set.len() > spareRanges+len(m.young.places)+len(m.old.places)
-	if !again && (tooMany || set.bytes > room/4*3) {
+	if !again && (tooMany || set.bytes > freeBytes/4*3) {
 		return
 	}
-	if tooMany || set.bytes > room {
+	if tooMany || set.bytes > freeBytes {
 		set.clear()
 	}
 	scanned := c.Span

@@ -35,7 +35,7 @@ func (x *Index) Reclaim(ctx context.Context, part int) error {
 
 func (x *Index) reclaimAll(ctx context.Context) error {
 	var skipped error
-	if err := exceptNoRoom(x.Sweep(ctx), &skipped); err != nil {
+	if err := exceptNoSpace(x.Sweep(ctx), &skipped); err != nil {
 		return err
 	}
 	if err := x.compactRemoved(ctx); err != nil {
@@ -59,13 +59,13 @@ func (x *Index) Sweep(ctx context.Context) error {
 		return err
 	}
 	steps, skipped := math.MaxInt, x.uncleared
-	if err := exceptNoRoom(x.finishMerge(unpaced(ctx), &steps), &skipped); err != nil {
+	if err := exceptNoSpace(x.finishMerge(unpaced(ctx), &steps), &skipped); err != nil {
 		return err
 	}
 	settled, _, edge := x.pieces()
 	for i := range settled {
 		if p := &settled[i]; p.gone > 0 {
-			if err := exceptNoRoom(x.replace(unpaced(ctx), p, edge, &steps), &skipped); err != nil {
+			if err := exceptNoSpace(x.replace(unpaced(ctx), p, edge, &steps), &skipped); err != nil {
 				return err
 			}
 		}
@@ -76,13 +76,13 @@ func (x *Index) Sweep(ctx context.Context) error {
 // Collect takes steps until at most 1/UsualPart of the state is garbage. It leaves most of a long
 // merge to later calls, so that history is removed meanwhile.
 func (x *Index) Collect(ctx context.Context) error {
-	return exceptNoRoom(x.collect(ctx, UsualPart, 16), new(error)) // the next round tries again
+	return exceptNoSpace(x.collect(ctx, UsualPart, 16), new(error)) // the next round tries again
 }
 
 // collect takes steps until at most 1/part of the state is garbage, or the rest would take more
 // than mergeSteps steps of a merge.
 func (x *Index) collect(ctx context.Context, part, mergeSteps int) error {
-	if l := x.layout.Load(); part > UsualPart && x.merging() && x.merge.held > 0 && !x.room().held() { // the merge may be waiting for room
+	if l := x.layout.Load(); part > UsualPart && x.merging() && x.merge.held > 0 && !x.space().held() { // the merge may be waiting for room
 		if err := x.release(unpaced(ctx), l.Within(l.Merge.First, l.Merge.Next)); err != nil {
 			return err
 		}
@@ -97,7 +97,7 @@ func (x *Index) collect(ctx context.Context, part, mergeSteps int) error {
 			return err
 		}
 		files.Obsolete += x.dropped
-		if c.tidyBudget = x.room().budget(toTidy); c.tidyBudget < maxGathered*splitTable {
+		if c.tidyBudget = x.space().budget(toTidy); c.tidyBudget < maxGathered*splitTable {
 			files.Kept = nil
 		}
 		switch step, p := c.next(settled, recent, files); step {
@@ -112,7 +112,7 @@ func (x *Index) collect(ctx context.Context, part, mergeSteps int) error {
 		case stepGather:
 			err = x.gather(ctx, p.first, p.next)
 		}
-		if err := exceptNoRoom(err, &skipped); err != nil {
+		if err := exceptNoSpace(err, &skipped); err != nil {
 			return err
 		}
 	}
@@ -127,19 +127,19 @@ func (x *Index) replace(pace *pacer, p *piece, edge uint64, steps *int) error {
 	if p.moved {
 		return x.replaceRun(pace, p, steps)
 	}
-	if x.room().mayFree(p.size()+maxUnflushed) != nil { // the memtables are written with the copy, so they must count
+	if x.space().mayFree(p.size()+maxUnflushed) != nil { // the memtables are written with the copy, so they must count
 		if err := x.eng.Flush(); err != nil {
 			return err
 		}
 	}
-	if err := x.measureIfTight(pace.ctx, p, edge, x.room().budget(toFree)); err != nil {
+	if err := x.measureIfTight(pace.ctx, p, edge, x.space().budget(toFree)); err != nil {
 		return err
 	}
-	room := x.room()
-	if err := x.mayRewrite(room, p, 0); err != nil {
+	space := x.space()
+	if err := x.mayRewrite(space, p, 0); err != nil {
 		return err
 	}
-	if x.permitsRuns() && room.outlasts(p.live()) && p.movable() && p.live() > x.sizes.slack/4 { // it would soon be copied again
+	if x.permitsRuns() && space.outlasts(p.live()) && p.movable() && p.live() > x.sizes.slack/4 { // it would soon be copied again
 		if lasting, err := x.lasting(p, edge); err != nil {
 			return err
 		} else if lasting {
@@ -167,16 +167,16 @@ func (x *Index) measureIfTight(ctx context.Context, p *piece, edge uint64, budge
 // mayRewrite applies the rule for room to a piece in place. Segments count bytes before
 // compression, so it looks at the piece's own files before it refuses. tombstoneBytes is what the
 // deletion of its obsolete changes writes, as far as known.
-func (x *Index) mayRewrite(room Room, p *piece, tombstoneBytes int64) error {
+func (x *Index) mayRewrite(space Space, p *piece, tombstoneBytes int64) error {
 	need := p.live() + tombstoneBytes
 	if p.gone < p.changes {
 		need += p.size() / 32 // a measurement only takes samples
 	}
-	if room.mayFree(need) == nil {
+	if space.mayFree(need) == nil {
 		return nil
 	}
 	onDisk, err := x.eng.SizeBetween(p.bounds())
-	return cmp.Or(err, room.mayFree(min(need, onDisk)))
+	return cmp.Or(err, space.mayFree(min(need, onDisk)))
 }
 
 func (x *Index) replaceRun(pace *pacer, p *piece, steps *int) error {
@@ -187,8 +187,8 @@ func (x *Index) replaceRun(pace *pacer, p *piece, steps *int) error {
 	if now.gone == 0 {
 		return nil
 	}
-	room := x.room()
-	if err := room.mayFree(spaceForMerge(room, now.live())); err != nil {
+	space := x.space()
+	if err := space.mayFree(spaceForMerge(space, now.live())); err != nil {
 		return err
 	}
 	if err := x.beginMerge([]piece{now}); err != nil {
@@ -255,8 +255,8 @@ func (x *Index) prepareCompaction() ([][2][]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if room := x.room(); room.held() { // otherwise, Pebble frees each table soon after it has copied it
-		if err := room.mayFree(files.Compactable - files.Obsolete); err != nil {
+	if space := x.space(); space.held() { // otherwise, Pebble frees each table soon after it has copied it
+		if err := space.mayFree(files.Compactable - files.Obsolete); err != nil {
 			return nil, err
 		}
 	}

@@ -81,7 +81,7 @@ func (x *Index) rewrite(pace *pacer, p *piece, watermark uint64) error {
 	// watermark.
 	obsolete, tombstoneBytes, err := x.findObsolete(pace, p, watermark)
 	if err == nil {
-		err = x.mayRewrite(x.room(), p, tombstoneBytes)
+		err = x.mayRewrite(x.space(), p, tombstoneBytes)
 	}
 	if err != nil {
 		return err

@@ -12,9 +12,9 @@ type Options struct {
 	// or 0 on a large disk. It lowers the size of segments, and the amount of index rows that may
 	// wait in memory.
 	Step int64
-	// Room returns the free space that is currently available. The index itself sets the field
+	// Space returns the free space that is currently available. The index itself sets the field
 	// SnapshotOpen.
-	Room func() Room
+	Space func() Space
 }
 
 // sizes contains an index's tuning parameters, which limit how much is kept in memory and how much

@@ -15,9 +15,9 @@ import (
 // This file decides how many bytes a step of background work may copy, given the free disk space
 // and the quota. All jobs that copy rows follow this one rule.
 
-// Room describes the free space that is available to background work, in bytes. A field is
+// Space describes the free space that is available to background work, in bytes. A field is
 // math.MaxInt64 if there is no such limit.
-type Room struct {
+type Space struct {
 	Quota int64 // how much the state can grow before the quota refuses writes
 	Spare int64 // how much all files can grow before only the disk's emergency reserve is left
 	Free  int64 // the free space on the disk, including that reserve
@@ -37,12 +37,12 @@ const (
 )
 
 // held reports whether a snapshot or a checkpoint keeps replaced data from being freed.
-func (r Room) held() bool { return r.SnapshotOpen || r.Linked }
+func (r Space) held() bool { return r.SnapshotOpen || r.Linked }
 
 // budget returns how many bytes a step with this purpose may copy. Half of the available space is
 // left for writers. Only a copy that soon frees more than it takes may use the disk's emergency
 // reserve.
-func (r Room) budget(why copyPurpose) int64 {
+func (r Space) budget(why copyPurpose) int64 {
 	switch {
 	case why == toTidy && r.held():
 		return 0
@@ -61,7 +61,7 @@ const minMoveBytesPerSecond = 4 << 20
 // outlasts reports whether the store has already been open for longer than it takes to move so many
 // bytes into a sorted run. An interrupted move starts over, so a program that always runs briefly
 // must not begin a long one.
-func (r Room) outlasts(bytes int64) bool {
+func (r Space) outlasts(bytes int64) bool {
 	return float64(bytes)/minMoveBytesPerSecond <= r.Uptime.Seconds()
 }
 
@@ -71,7 +71,7 @@ var errNoSpace = fmt.Errorf("%w: too little room", ErrPostponed)
 
 // mayFree returns an error if there is not enough space for garbage collection to copy so many
 // bytes.
-func (r Room) mayFree(bytes int64) error {
+func (r Space) mayFree(bytes int64) error {
 	why := "the disk is full; delete more keys or other files"
 	switch {
 	case bytes <= r.budget(toFree):
@@ -84,18 +84,18 @@ func (r Room) mayFree(bytes int64) error {
 	return fmt.Errorf("%w to copy %d bytes, because %s", errNoSpace, bytes, why)
 }
 
-// exceptNoRoom returns err, unless it says that a step or its Pebble compaction lacked disk space.
+// exceptNoSpace returns err, unless it says that a step or its Pebble compaction lacked disk space.
 // It then stores err in *skipped and returns nil, so that the caller continues with other steps.
-func exceptNoRoom(err error, skipped *error) error {
-	if errors.Is(err, errNoSpace) || errors.Is(err, engine.ErrNoRoom) {
+func exceptNoSpace(err error, skipped *error) error {
+	if errors.Is(err, errNoSpace) || errors.Is(err, engine.ErrNoSpace) {
 		*skipped = err
 		return nil
 	}
 	return err
 }
 
-func (x *Index) room() Room {
-	r := x.measureRoom()
+func (x *Index) space() Space {
+	r := x.measureSpace()
 	r.SnapshotOpen = x.views.snapshots.Load() > 0
 	return r
 }
@@ -110,8 +110,8 @@ const maxTombstoneBytes = 128 << 10
 // written.
 func (x *Index) dropAllDeleted(ctx context.Context, watermark uint64) error {
 	fits := func() error {
-		room := Room{Free: x.room().Free - 2*disk.LastMargin} // the compaction needs the rest
-		return room.mayFree(x.tombstones + maxTombstoneBytes)
+		space := Space{Free: x.space().Free - 2*disk.LastMargin} // the compaction needs the rest
+		return space.mayFree(x.tombstones + maxTombstoneBytes)
 	}
 	x.tombstones = max(x.tombstones, x.eng.Uncompacted()) // that compaction copies these rows too
 	pace := newPacer(ctx)

@@ -18,9 +18,9 @@ type Shortage struct {
 	Deletable []string
 }
 
-// roomProblem returns the leader's problem with followers that refuse entries, if any. down lists
+// spaceProblem returns the leader's problem with followers that refuse entries, if any. down lists
 // those that do not answer.
-func (l *Leading) roomProblem(down []string) (problem Problem) {
+func (l *Leading) spaceProblem(down []string) (problem Problem) {
 	var storing Voters
 	for i := range l.Members {
 		p := &l.Members[i]
@@ -29,7 +29,7 @@ func (l *Leading) roomProblem(down []string) (problem Problem) {
 			storing.Add(answers && !p.Full)
 		}
 		if answers && p.Full && (problem.Text == "" || p.Voter) {
-			problem = Problem{ProblemNoRoom, p.ID, "member " + p.ID + storesNothing}
+			problem = Problem{ProblemNoSpace, p.ID, "member " + p.ID + storesNothing}
 		}
 	}
 	if problem.Text != "" && !storing.HasQuorum() {
@@ -38,10 +38,10 @@ func (l *Leading) roomProblem(down []string) (problem Problem) {
 	return problem
 }
 
-// forOwnRoom says what to do about this member's shortage.
-func forOwnRoom(f *Facts) string {
+// forOwnSpace says what to do about this member's shortage.
+func forOwnSpace(f *Facts) string {
 	s := &f.Shortage
-	text := fmt.Sprintf("%s, which holds %s; the member then repairs itself", makeRoom(s.Lacks, "member "+f.ID), s.Dir)
+	text := fmt.Sprintf("%s, which holds %s; the member then repairs itself", makeSpace(s.Lacks, "member "+f.ID), s.Dir)
 	if len(s.Deletable) > 0 {
 		text += ". If you trust the data of the other members, you can delete what earlier repairs have kept there: " + list(s.Deletable)
 	}
@@ -51,9 +51,9 @@ func forOwnRoom(f *Facts) string {
 	return text
 }
 
-// forOthersRoom says what to do about the result of roomProblem.
-func forOthersRoom(f *Facts) string {
-	text := makeRoom(disk.Bytes, "member "+f.Leader.Problem.Member) + "; its own advice names the directory, and what you can delete there"
+// forOthersSpace says what to do about the result of spaceProblem.
+func forOthersSpace(f *Facts) string {
+	text := makeSpace(disk.Bytes, "member "+f.Leader.Problem.Member) + "; its own advice names the directory, and what you can delete there"
 	if len(f.Leader.Down) > 0 {
 		text += ". Also start " + list(f.Leader.Down) + " again"
 	}

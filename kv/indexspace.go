@@ -10,24 +10,24 @@ import (
 // deletion relies on that only if it must, because a sweep of v0.5.0 keeps the rows of marked
 // records.
 
-// deletionRoom is what a write assumes about the quota and the disks.
-type deletionRoom int
+// deletionMode is what a write assumes about the quota and the disks.
+type deletionMode int
 
 const (
-	hasRoom deletionRoom = iota
-	// noRoom sets no flag for a marked record, and leaves its stale copy to removeCopies. The
+	hasSpace deletionMode = iota
+	// noSpace sets no flag for a marked record, and leaves its stale copy to removeCopies. The
 	// writes in a caller's Update always assume it, because they have no second attempt.
-	noRoom
+	noSpace
 )
 
 // evenIfFull runs a deletion, and once more if the store is full.
-func (t IndexedTable[T]) evenIfFull(ctx context.Context, remove func(deletionRoom) error) error {
-	err := remove(hasRoom)
+func (t IndexedTable[T]) evenIfFull(ctx context.Context, remove func(deletionMode) error) error {
+	err := remove(hasSpace)
 	if !refusedWith(err, ErrQuota) {
 		return err
 	}
 	if err := t.removeCopies(ctx, fromNow); err != nil && !errors.Is(err, ErrQuota) { // the quota allows this, but a full disk does not
 		return withOutcome(err, OutcomeNotDone)
 	}
-	return remove(noRoom)
+	return remove(noSpace)
 }

@@ -24,9 +24,9 @@ import (
 // entryOverhead is more than the log needs for an entry beside its data.
 const entryOverhead = 128
 
-// roomForAppend returns an error if this member must not store the entries. raft stores nothing
+// spaceForAppend returns an error if this member must not store the entries. raft stores nothing
 // from a deposed leader, which needs raft's answer to learn the term.
-func (n *Node) roomForAppend(req *raft.AppendEntriesRequest) error {
+func (n *Node) spaceForAppend(req *raft.AppendEntriesRequest) error {
 	if term, _ := n.Term(); req.Term < term {
 		return nil
 	}
@@ -37,37 +37,37 @@ func (n *Node) roomForAppend(req *raft.AppendEntriesRequest) error {
 	return n.cfg.Dir.AcceptEntries(bytes)
 }
 
-// roomForSnapshot is like roomForAppend. If raft found the lack of space itself, it would still
+// spaceForSnapshot is like spaceForAppend. If raft found the lack of space itself, it would still
 // read the whole snapshot.
-func (n *Node) roomForSnapshot(req *raft.InstallSnapshotRequest) error {
+func (n *Node) spaceForSnapshot(req *raft.InstallSnapshotRequest) error {
 	if term, _ := n.Term(); req.Term < term {
 		return nil
 	}
 	return n.cfg.Dir.AcceptState(req.Size)
 }
 
-// NoRoom reports whether a follower has refused an append or a snapshot for lack of space.
-func NoRoom(err error) bool { return err != nil && errors.Is(wire.FromStatus(err), kv.ErrQuota) }
+// NoSpace reports whether a follower has refused an append or a snapshot for lack of space.
+func NoSpace(err error) bool { return err != nil && errors.Is(wire.FromStatus(err), kv.ErrQuota) }
 
 // noteSent reports the outcome of an append or a snapshot.
 func (t *watchedTransport) noteSent(id raft.ServerID, err error) {
-	if NoRoom(err) {
+	if NoSpace(err) {
 		t.node.observer.Full(string(id))
 	} else {
 		t.note(id, err)
 	}
 }
 
-// awaitRoom asks a follower that has refused something once per election timeout, with req but
+// awaitSpace asks a follower that has refused something once per election timeout, with req but
 // without its entries. It returns when the follower stops refusing, when raft no longer needs the
 // answer, or when it is time for another offer.
-func (t *watchedTransport) awaitRoom(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest) {
+func (t *watchedTransport) awaitSpace(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest) {
 	ctx, cancel := context.WithTimeout(t.node.cfg.Ctx, timeouts.OfferAgain.Of(t.node.cfg.ElectionTimeout))
 	defer cancel()
 	for t.wanted(id, to, req.Term) && wait.Pause(ctx, nil, t.node.cfg.ElectionTimeout) == nil {
 		ask := *req
 		ask.Entries = nil
-		if !NoRoom(t.Peers.AppendEntries(id, to, &ask, new(raft.AppendEntriesResponse))) {
+		if !NoSpace(t.Peers.AppendEntries(id, to, &ask, new(raft.AppendEntriesResponse))) {
 			return
 		}
 		t.node.observer.Full(string(id))
