@@ -72,7 +72,7 @@ func (c *Config) useVoters() (err error) {
 	case c.Secret == "" && !c.InsecurePeers:
 		return bad("Voters needs Secret or InsecurePeers: with certificates, only an operator may add members")
 	case c.Addr == "" && len(c.Join) == 0:
-		return bad("Voters needs Peers, or a name in Join that stands for all replicas")
+		return bad("Voters needs Peers, or a name in Join that resolves to all replicas")
 	case c.Addr == "" && c.Dial != nil && c.edges().Names == nil:
 		return bad("with Dial, the store looks up no names, so Voters needs an Addr")
 	}

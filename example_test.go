@@ -225,7 +225,7 @@ func Example_threeMembers() {
 	// Output: username=admin
 }
 
-// All replicas of an application run the same code. The name stands for the addresses of all of them.
+// All replicas of an application run the same code. The name resolves to the addresses of all of them.
 func Example_replicas() {
 	db, err := replkv.Open(replkv.Config{
 		Dir: "data", Join: []string{"app.internal:7000"}, Voters: 3, Secret: os.Getenv("REPLKV_SECRET"),

@@ -242,7 +242,7 @@ func TestCovers(t *testing.T) {
 	}
 }
 
-// noRepairs is a disk that has no room for another member's state.
+// noRepairs is a disk that has no space for another member's state.
 type noRepairs struct{ disk.FS }
 
 func (f noRepairs) MkdirAll(dir string, perm os.FileMode) error {
@@ -295,7 +295,7 @@ func (d smallDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 }
 
 // TestBallastRecreated checks that the ballast file, which is removed when the disk is full, is
-// re-created once there is room for it. Writes may succeed before that.
+// re-created once there is space for it. Writes may succeed before that.
 func TestBallastRecreated(t *testing.T) {
 	var free atomic.Int64
 	var log bytes.Buffer // read after Close
@@ -309,9 +309,9 @@ func TestBallastRecreated(t *testing.T) {
 	set := func() error { _, err := db.Set(t.Context(), "k", nil); return err }
 	until(t, "the disk is full, but writes still succeed", func() bool { return errors.Is(set(), ErrQuota) })
 	free.Store(13) // the reserve is 12.5 MiB
-	until(t, "there is room for writes, but they are refused", func() bool { return set() == nil })
+	until(t, "there is space for writes, but they are refused", func() bool { return set() == nil })
 	free.Store(40)
-	until(t, "there is room for the ballast, but the file is missing", func() bool {
+	until(t, "there is space for the ballast, but the file is missing", func() bool {
 		_, err := os.Stat(filepath.Join(cfg.Dir, "ballast"))
 		return err == nil
 	})
@@ -370,7 +370,7 @@ func TestFollowersDisksAreFull(t *testing.T) {
 		}
 		free[c].Store(40)
 		for i := range dbs {
-			until(t, "a majority has room, but writes are refused", func() bool { return set(i) == nil })
+			until(t, "a majority has space, but writes are refused", func() bool { return set(i) == nil })
 		}
 	})
 }
@@ -466,7 +466,7 @@ func testQuotaOfOne(t *testing.T, limit int64) {
 	})
 	for i, res := range write(again(refused)) {
 		if i != 1 && (!errors.Is(res.Err, ErrQuota) || OutcomeOf(res.Err) != OutcomeNotDone) || i == 1 && res.Err != nil {
-			t.Errorf("operation %d, retried when there is room: %v", i, res.Err)
+			t.Errorf("operation %d, retried when there is space: %v", i, res.Err)
 		}
 	}
 	if _, err := db.Get(ctx, fmt.Sprintf("c%d", n)); !errors.Is(err, ErrNotFound) {

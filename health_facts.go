@@ -65,7 +65,7 @@ func (db *DB) addLeaderFacts(f *health.Facts, s *Status) {
 	}
 }
 
-// addDataFacts adds whether the state is whole, and has room to grow.
+// addDataFacts adds whether the state is whole, and has space to grow.
 func (db *DB) addDataFacts(f *health.Facts, s *Status) {
 	f.Damage = s.Scrub.Damage
 	f.Difference = s.Comparison.Difference

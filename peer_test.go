@@ -69,7 +69,7 @@ func TestRaftRefusalIsTyped(t *testing.T) {
 	})
 }
 
-// TestLargestBatchFitsEntry checks that an entry has room for the largest batch that any Config
+// TestLargestBatchFitsEntry checks that an entry has space for the largest batch that any Config
 // allows, because another member may have such a Config.
 func TestLargestBatchFitsEntry(t *testing.T) {
 	c := Config{MaxKeyBytes: write.MaxKeyBytes, MaxValueBytes: write.MaxValueBytes}

@@ -217,7 +217,7 @@ func (db *DB) newHandler() *peer.Handler {
 }
 
 // newNode creates what runs raft. Its Start receives three later parts: the FSM to apply entries,
-// the group to decide whether this member may vote, and the observer.
+// the manager of the members to decide whether this member may vote, and the observer.
 func (db *DB) newNode() *consensus.Node {
 	return consensus.New(consensus.Config{
 		ID:                db.cfg.ID,

@@ -45,9 +45,9 @@ type Config struct {
 	//
 	// Default 7 days, minimum 1 minute.
 	Retention time.Duration
-	// RestoreEmpty restores the newest data from the archive instead of founding an empty cluster.
+	// RestoreEmpty restores the newest data from the archive instead of bootstrapping an empty cluster.
 	// It is for disks that may be lost. A single member does so in Open. A larger cluster needs
-	// replkv.Config.Voters: once all founders are empty, and no member has left a sign of life in
+	// replkv.Config.Voters: once all initial members are empty, and no member has left a sign of life in
 	// the archive for 30 s, one of them restores and the others join it. An empty store begins only
 	// if the archive can be listed and no cluster has used it. The Cipher must be able to decrypt.
 	// A single member's Close or Shutdown uploads its last writes, and returns an error if the bucket
@@ -125,11 +125,11 @@ type ClockJump struct {
 }
 
 // Timeline is the part of an archive that one cluster has written. A cluster that is restored, or
-// founded again, begins a new one.
+// bootstrapped again, begins a new one.
 type Timeline struct {
 	Name string `json:"name"`
 	// Parent names the timeline that the cluster was restored from, and Origin is the point. Parent
-	// may have been deleted. Both are zero for a cluster that was founded in another way.
+	// may have been deleted. Both are zero for a cluster that was bootstrapped in another way.
 	Parent string `json:"parent,omitempty"`
 	Origin Point  `json:"origin,omitzero"`
 	// Continued is true if another timeline goes on from the end of this one. Retired is true if it

@@ -18,7 +18,7 @@ type interruptible struct {
 
 func (b *interruptible) String() string { return string(b.inner) }
 
-// start runs fn in the background, unless ctx is done before there is room for it.
+// start runs fn in the background, unless ctx is done before there is space for it.
 func (b *interruptible) start(ctx context.Context, fn func()) {
 	select {
 	case b.calls <- struct{}{}:

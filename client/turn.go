@@ -39,5 +39,5 @@ func (l line) AwaitTurn(ctx context.Context, want kvimpl.TurnRequest) (kvimpl.Tu
 
 var _ kvimpl.ItemCache = (*snapshot)(nil)
 
-// Keep implements kvimpl.Keeper.
+// Keep implements kvimpl.ItemCache.
 func (s *snapshot) Keep(item kv.Item) { s.keep(item.Key, item) }

@@ -42,7 +42,7 @@ func (s *server) newCollector(ctx context.Context) *collector {
 	return &collector{limit: s.store.MaxResponseBytes(ctx)}
 }
 
-// fits returns an error unless the response has room for size more bytes.
+// fits returns an error unless the response has space for size more bytes.
 func (c *collector) fits(size int64) error {
 	if size > c.limit-c.used {
 		return status.Errorf(codes.ResourceExhausted, "the response needs more than the %d bytes that the server sends at most: request less at a time", c.limit)

@@ -85,7 +85,7 @@ func TestCompactionInterval(t *testing.T) {
 }
 
 // TestCompactAtWatchLimit checks that the compacted revision stays readable on a member that has no
-// room for another watch.
+// space for another watch.
 func TestCompactAtWatchLimit(t *testing.T) {
 	db := replkvtest.NewCluster(t, 1, replkvtest.WithConfig(func(_ int, cfg *replkv.Config) { cfg.MaxWatches = 1 })).DB(0)
 	c, ctx := connect(t, serve(t, db, etcd.Options{})), within(t, time.Minute)

@@ -78,7 +78,7 @@ func TestImportRefuses(t *testing.T) {
 // TestImportedStore checks that imported keys behave like any others, and that only their newest
 // change counts.
 func TestImportedStore(t *testing.T) {
-	const compacted = 5e12 // above all changes, and above what a founding adds
+	const compacted = 5e12 // above all changes, and above what a bootstrap adds
 	cfg, ctx := replkv.Config{Dir: t.TempDir()}, t.Context()
 	file := snapshotOf(t, 7, compacted, changeOf("k", 3<<20+1, 0), changeOf("k", 1, 0), changeOf("leased", 1, 7), changeOf("orphan", 1, 8))
 	must[replkv.BackupInfo](t)(etcd.Import(ctx, cfg, file))

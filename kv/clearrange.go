@@ -136,7 +136,7 @@ func (c *clearing) deletePart(ctx context.Context, keys []string) (deleted int, 
 		return size, nil
 	case size > 1 && errors.Is(err, ErrTooLarge):
 		c.lowerLimit(size, max(size, c.count(ctx, part))) // new keys must not pass for a low limit
-	case size > 1 && errors.Is(err, ErrQuota): // a full disk may have room for fewer deletions
+	case size > 1 && errors.Is(err, ErrQuota): // a full disk may have space for fewer deletions
 		c.step = halveBelow(c.step, size)
 	default:
 		return 0, err

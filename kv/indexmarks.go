@@ -134,7 +134,7 @@ func (t IndexedTable[T]) noted(tx txReader, x boundIndex[T], record string) (boo
 }
 
 // unmark returns the keys that are obsolete once a record has the rows that are wanted. If it
-// cannot decrypt the stale copy, it leaves the copy's rows to sweep. Without room for the flag, the
+// cannot decrypt the stale copy, it leaves the copy's rows to sweep. Without space for the flag, the
 // copy stays.
 func (t IndexedTable[T]) unmark(tx *Tx, x boundIndex[T], record string, wanted []indexRow, mode deletionMode) (obsolete []string, err error) {
 	stale, err := optional(tx.Get(t.stalePrefix(x.Name) + record))

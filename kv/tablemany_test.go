@@ -118,7 +118,7 @@ func TestUpdateKeepsOnlySomeReads(t *testing.T) {
 			must(t, errOf(c.Set(t.Context(), fmt.Sprint(i), make([]byte, valueBytes))))
 		}
 		must(t, errOf(c.Update(t.Context(), func(tx *kv.Tx) error {
-			for _, want := range []int64{keys, 2, 2} { // 4 MiB have room for four
+			for _, want := range []int64{keys, 2, 2} { // 4 MiB have space for four
 				requests.Store(0)
 				for i := range keys {
 					item, err := tx.Get(fmt.Sprint(i))
@@ -163,12 +163,12 @@ func TestUpdatesShareTheRoomForScannedItems(t *testing.T) {
 				return nil
 			})))
 		}
-		for range 2 { // the second round needs the room that the first has returned
+		for range 2 { // the second round needs the space that the first has returned
 			afterScan(func(first *kv.Tx) {
 				getAll(first, 0)
 				afterScan(func(second *kv.Tx) {
-					getAll(second, 2) // 4 MiB have room for one more value
-					getAll(second, 0) // Gets have room of their own
+					getAll(second, 2) // 4 MiB have space for one more value
+					getAll(second, 0) // Gets have space of their own
 				})
 			})
 		}

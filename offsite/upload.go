@@ -18,7 +18,7 @@ import (
 // chunk.
 const (
 	minPartBytes = 6 << 20
-	plannedParts = 9000 // leaves room for an estimate that is too low
+	plannedParts = 9000 // leaves space for an estimate that is too low
 )
 
 func (b *s3Bucket) Put(ctx context.Context, name string, r io.Reader, size int64) error {

@@ -25,7 +25,7 @@ type EntryKind uint8
 const (
 	Command        EntryKind = iota // Data is a command envelope
 	Configuration                   // Data is a configuration, which the store does not decode
-	bootstrapEntry                  // like Configuration, but for a new cluster (see Found); never appears in a log
+	bootstrapEntry                  // like Configuration, but for a new cluster (see Bootstrap); never appears in a log
 )
 
 // Entry is a committed log entry. Data must not change until Apply returns.
@@ -66,7 +66,7 @@ const maxNoSpace = 16
 
 // errNoSpace means that an operation would exceed its batch's limits on work. The
 // first operation in a batch never fails with this error.
-var errNoSpace = errors.New("no room left in the batch")
+var errNoSpace = errors.New("no space left in the batch")
 
 // Apply applies committed entries in index order. It skips entries at or below the applied index.
 // Any error is fatal, unless it is the store's Refusal. Nothing after the last complete Pebble batch has
@@ -76,7 +76,7 @@ func (s *Store) Apply(entries []Entry) ([]Result, error) { return s.ApplyUntil(e
 
 // ApplyUntil is like Apply, but refuses all operations once the state has reached the revision until, even
 // within an entry. The state then differs from that of the members, and is only good for reading and for
-// Found. 0 means no limit.
+// Bootstrap. 0 means no limit.
 func (s *Store) ApplyUntil(entries []Entry, until kv.Revision) ([]Result, error) {
 	results := make([]Result, len(entries))
 	err := s.change(func(a *applier, e *database) (err error) {
@@ -394,7 +394,7 @@ func (a *applier) batchOps(b *command.Batch) (*command.BatchResult, error) {
 	return res, err
 }
 
-// returns checks whether the batch has room for another n response bytes, and returns errNoSpace if
+// returns checks whether the batch has space for another n response bytes, and returns errNoSpace if
 // not. An operation must call it before it changes anything.
 func (a *applier) returns(n int) error {
 	if returned := a.done.bytes - a.before.bytes; returned > 0 && returned+n > a.limits.batch.bytes {

@@ -10,7 +10,7 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file tests which pages get room in the cache.
+// This file tests which pages get space in the cache.
 
 // Table.Page reads one item more than it returns, and a loop may leave a page at any item and
 // continue later.

@@ -84,7 +84,7 @@ func TestRunningTime(t *testing.T) {
 	}
 }
 
-// TestFirstRevision checks that only the first command after a founding raises the revision, and
+// TestFirstRevision checks that only the first command after a bootstrap raises the revision, and
 // only from format 4 on.
 func TestFirstRevision(t *testing.T) {
 	const bootstrapped, first = 1 + command.BootstrapGap, 5 * command.BootstrapGap

@@ -28,8 +28,8 @@ func (a *applier) raise(op *command.Op) (command.OpStatus, error) {
 	return command.OK, nil
 }
 
-// Raise raises the format outside of the log, so it may only precede Found. It changes the hash of
-// effects, so that a state that was founded without it is seen to differ.
+// Raise raises the format outside of the log, so it may only precede Bootstrap. It changes the hash of
+// effects, so that a state that was bootstrapped without it is seen to differ.
 func (s *Store) Raise(format kv.Format) error {
 	return s.change(func(a *applier, _ *database) error {
 		if format > a.st.Format() {

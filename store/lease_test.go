@@ -158,7 +158,7 @@ func TestLeaseKeyLimit(t *testing.T) {
 		if got := l.s.State().Revision; got != rev+1 {
 			t.Errorf("revision %d after %d", got, rev)
 		}
-		// Once its keys have been detached, moved or deleted, the lease must have room again.
+		// Once its keys have been detached, moved or deleted, the lease must have space again.
 		l.want(command.OK, 1, &command.Op{Kind: command.Set, Key: []byte(fmt.Sprint(round, 0))})
 		l.want(command.OK, 1, leasedOp(fmt.Sprint(round, 1), 2))
 		l.want(command.OK, 1, &command.Op{Kind: command.Delete, Key: []byte(fmt.Sprint(round, 1))})
@@ -185,7 +185,7 @@ func TestBadLeases(t *testing.T) {
 }
 
 // TestFullLease checks that refusing to attach more keys to a full lease is cheap: it must not look
-// at all of the lease's keys each time. Once keys are gone, the lease must have room again.
+// at all of the lease's keys each time. Once keys are gone, the lease must have space again.
 func TestFullLease(t *testing.T) {
 	l := newLeaseLog(t)
 	const keys = 1000

@@ -8,7 +8,7 @@ import (
 	"github.com/replkv/replkv/internal/testkit/sweep"
 )
 
-// TestLeaseLimitsByFormat checks that a lease that is full in format 1 has room in format 2, up to
+// TestLeaseLimitsByFormat checks that a lease that is full in format 1 has space in format 2, up to
 // what one deletion may remove.
 func TestLeaseLimitsByFormat(t *testing.T) {
 	sweep.Heavy(t)

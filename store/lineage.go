@@ -14,7 +14,7 @@ import (
 )
 
 // Lineage returns the random name of the history that the state belongs to. It is zero until a
-// leader at format 3 has committed one, and again after Found.
+// leader at format 3 has committed one, and again after Bootstrap.
 func (s State) Lineage() [16]byte { return s.lineage }
 
 func (s *State) named() bool { return s.lineage != [16]byte{} }

@@ -40,7 +40,7 @@ func TestLineageLastsUntilFounding(t *testing.T) {
 		t.Fatal(err)
 	}
 	if mark, err := s.Landmark(); s.State().Lineage() != [16]byte{} || s.State().Format() != command.Format3 || mark != nil || err != nil {
-		t.Errorf("after Found: state = %+v, Landmark = %x, %v, want format 3, no lineage and no landmark",
+		t.Errorf("after Bootstrap: state = %+v, Landmark = %x, %v, want format 3, no lineage and no landmark",
 			s.State(), mark, err)
 	}
 }

@@ -117,7 +117,7 @@ func surveyed(t *testing.T, o Options) *loader {
 
 func filterSize(s *Store) int { return s.eng.Load().index.TestHooks().Stats().FilterBytes }
 
-// smallCache has room for the filter of 8,000 keys.
+// smallCache has space for the filter of 8,000 keys.
 const smallCache = 256 << 10
 
 // TestFilterSurvivesReplace receives a state as a repair does: beside the live one, and with a

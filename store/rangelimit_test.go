@@ -14,7 +14,7 @@ import (
 
 // TestRoomForKeys checks the limit on how many keys a batch may read in ranges, whether or not it
 // changes them. The operations beyond the limit must have no effect, and the first of them must
-// always have room in the next batch.
+// always have space in the next batch.
 func TestRoomForKeys(t *testing.T) {
 	l := newLeaseLog(t)
 	l.s.apply.applier.limits.batch.keys = 250
@@ -42,7 +42,7 @@ func TestRoomForKeys(t *testing.T) {
 }
 
 // TestRoomForResponses checks the limit on the responses in a batch. Operations for which there is
-// no room must succeed in later batches, with complete responses.
+// no space must succeed in later batches, with complete responses.
 func TestRoomForResponses(t *testing.T) {
 	sweep.Heavy(t)
 	l := newLeaseLog(t)

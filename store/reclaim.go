@@ -15,7 +15,7 @@ import (
 // Reclaim frees disk space until at most 1/part of the state is garbage. The store does this by
 // itself for a part of 2, so Reclaim is needed only if space is short. If part is 0, Reclaim
 // removes all compacted history, and also waits for the files to be deleted. If there is too little
-// room for the copies that this takes, the error says why.
+// space for the copies that this takes, the error says why.
 func (s *Store) Reclaim(ctx context.Context, part int) error {
 	return s.janitor.ask(ctx, func(ctx context.Context, e *database) error { return e.index.Reclaim(ctx, part) })
 }

@@ -126,12 +126,12 @@ func Stopped(dir string, o Options) (*Checkpoint, error) {
 }
 
 // Bootstrap turns the state into that of a new cluster with the given configuration and members.
-// Founding counts as the entry after the last one applied, in a new term. It ends all sessions but
+// Bootstrapping counts as the entry after the last one applied, in a new term. It ends all sessions but
 // keeps all leases. It clears the lineage. The revision rises by a trillion and all history is compacted, so that clients
 // of the old cluster receive ErrCompacted instead of wrong data. From format 4 on, the first command
 // raises it further.
 //
-// Members whose states were equal before still have equal states afterwards. Found is durable when
+// Members whose states were equal before still have equal states afterwards. Bootstrap is durable when
 // it returns.
 func (s *Store) Bootstrap(config []byte, members []Ref) error {
 	if err := checkBootstrap(s.State()); err != nil {
@@ -147,7 +147,7 @@ func (s *Store) Bootstrap(config []byte, members []Ref) error {
 	return err
 }
 
-// checkBootstrap returns an error if no cluster can be founded with a state.
+// checkBootstrap returns an error if no cluster can be bootstrapped with a state.
 func checkBootstrap(st State) error {
 	if rev := st.Revision; rev > math.MaxInt64-2*command.BootstrapGap {
 		return fmt.Errorf("%w: cannot start a new cluster from revision %d: it is too high", kv.ErrInvalidArgument, rev)
@@ -155,7 +155,7 @@ func checkBootstrap(st State) error {
 	return nil
 }
 
-// bootstrap applies a founding entry.
+// bootstrap applies a bootstrap entry.
 func (a *applier) bootstrap(e *Entry) error {
 	clear(a.members)
 	if err := errors.Join(a.dropOldRules(), a.dropSessions(), a.dropSpace(row.SpaceMember), a.dropLineage()); err != nil {
@@ -167,8 +167,8 @@ func (a *applier) bootstrap(e *Entry) error {
 	return a.configure(e.Index, e.Refs)
 }
 
-// resume raises the revision at the first command after a founding. Found cannot choose it, because several members
-// may found the same cluster at different times.
+// resume raises the revision at the first command after a bootstrap. Bootstrap cannot choose it, because several members
+// may bootstrap the same cluster at different times.
 func (a *applier) resume(env *command.Envelope) {
 	if c := &a.st.Clock; c.Restored {
 		c.Restored, c.FirstRevision = false, 0

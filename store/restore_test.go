@@ -10,7 +10,7 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// TestFound checks that founding a new cluster ends the sessions of the old one, keeps the data,
+// TestFound checks that bootstrapping a new cluster ends the sessions of the old one, keeps the data,
 // and has the same effect on equal states.
 func TestFound(t *testing.T) {
 	l := newLeaseLog(t)

@@ -114,7 +114,7 @@ func TestFewWritesDoNotRereadRun(t *testing.T) {
 }
 
 // TestOptionalWorkStaysInRoom lets the janitor work while a view has a snapshot, so that copies
-// free nothing. The room is measured each second, as the quota does.
+// free nothing. The space is measured each second, as the quota does.
 func TestOptionalWorkStaysInRoom(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()
@@ -200,7 +200,7 @@ func TestLargeValuesLeaveRun(t *testing.T) {
 	})
 }
 
-// TestMergeEndsInTightRoom gives a merge little more room than it needs to begin.
+// TestMergeEndsInTightRoom gives a merge little more space than it needs to begin.
 func TestMergeEndsInTightRoom(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()

@@ -381,7 +381,7 @@ func TestWhatMoves(t *testing.T) {
 		{name: "older format", format: command.Format3, size: 4000, allow: func(l *loader) { raiseTo(l.tb, l.s, &l.index, command.Format4) }},
 		{name: "large values", format: command.Format4, size: 64 << 10},
 		{name: "busy keys", format: command.Format4, size: 4000, hinder: func(l *loader) { write(l, 700, 4000) }},
-		{name: "no room", format: command.Format4, size: 4000, hinder: func(l *loader) { l.s.SetFreeBytes(6 * mb) }, allow: func(l *loader) { l.s.SetFreeBytes(20 * mb) }},
+		{name: "no space", format: command.Format4, size: 4000, hinder: func(l *loader) { l.s.SetFreeBytes(6 * mb) }, allow: func(l *loader) { l.s.SetFreeBytes(20 * mb) }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -21,7 +21,7 @@ import (
 const (
 	// maxMissing is how many values a caller's scan reads together.
 	maxMissing = 64
-	// firstItems is the most items that a page has room for at first. A short range may have a high
+	// firstItems is the most items that a page has space for at first. A short range may have a high
 	// limit.
 	firstItems = 128
 	// scanReaders is how many goroutines share them if a value has taken longer than slowValue, and

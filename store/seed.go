@@ -13,7 +13,7 @@ import (
 	"github.com/replkv/replkv/store/internal/row"
 )
 
-// seedIndex is the index and term of a seeded state. It is not 0, because a founding at index 1
+// seedIndex is the index and term of a seeded state. It is not 0, because a bootstrap at index 1
 // would look like the first entry of a log, which new members expect to receive.
 const seedIndex = 1
 
@@ -26,7 +26,7 @@ type Seed struct {
 }
 
 // OpenSeeded creates a store of the newest format in dir, which must be empty, and opens it. The
-// caller must call Found next. If OpenSeeded fails, the contents of dir are unusable. It is meant
+// caller must call Bootstrap next. If OpenSeeded fails, the contents of dir are unusable. It is meant
 // for replkv's own packages.
 func OpenSeeded(ctx context.Context, dir string, o Options, seed Seed) (*Store, error) {
 	s := &Store{dir: dir, opts: o.withDefaults()}

@@ -82,7 +82,7 @@ func TestTightLimits(t *testing.T) {
 		calm.Close()
 	}
 	if crowded == 0 || noSpace == 0 {
-		t.Errorf("%d batches were crowded out, and %d operations had no room", crowded, noSpace)
+		t.Errorf("%d batches were crowded out, and %d operations had no space", crowded, noSpace)
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 )
 
 // VerifyStream is like ReadStream, but also opens the state in the stream, and makes all the checks
-// that Restore and Found make. It reads the stream more than once. Unless r can seek and implements
+// that Restore and Bootstrap make. It reads the stream more than once. Unless r can seek and implements
 // io.ReaderAt, it therefore keeps a copy, which is a temporary file if the stream is large.
 func VerifyStream(r io.Reader) (_ StreamInfo, err error) {
 	h, err := readWholeHeader(r)

@@ -66,7 +66,7 @@ func (t *Transport) ask(ctx context.Context, addr string, rpc func(context.Conte
 		if id.Addr == addr || err != nil && !wire.Answered(err) {
 			return
 		}
-		if p, err := t.peer("", addr); err == nil { // the name may be stale, or stand for several members
+		if p, err := t.peer("", addr); err == nil { // the name may be stale, or resolve to several members
 			p.redial(laneControl, p.current(laneControl))
 		}
 	}()

@@ -93,7 +93,7 @@ type Node interface {
 // with the requests for a read index, and with the leader's answers. A number of bytes says how
 // much a disk has free for deletions, and 0 means plenty.
 type Disks interface {
-	// OverQuota is sent with the leader's answers, and their receiver passes it to Hear.
+	// OverQuota is sent with the leader's answers, and their receiver passes it to SetOverQuota.
 	OverQuota() bool
 	SetOverQuota(overQuota bool)
 	// DiskFull is sent with each request. If it is true, the leader calls RecordDiskFull.

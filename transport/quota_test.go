@@ -25,7 +25,7 @@ func TestQuotaReportIsSent(t *testing.T) {
 		for i, call := range calls {
 			heard.Store(!v)
 			if err := call(); err != nil || heard.Load() != v {
-				t.Errorf("call %d: HearQuota got %v, want %v, error %v", i, heard.Load(), v, err)
+				t.Errorf("call %d: SetOverQuota got %v, want %v, error %v", i, heard.Load(), v, err)
 			}
 			want++
 		}
@@ -37,6 +37,6 @@ func TestQuotaReportIsSent(t *testing.T) {
 		t.Error(err)
 	}
 	if got := times.Load(); got != want {
-		t.Errorf("HearQuota was called %d times, want %d", got, want)
+		t.Errorf("SetOverQuota was called %d times, want %d", got, want)
 	}
 }

@@ -11,7 +11,7 @@ import (
 // An attempt to connect is repeated after connectTimeout, because TCP waits longer and longer for
 // an answer, which would delay the recovery from a partition. If Config.Dial or a handshake takes
 // longer, no such attempt can succeed. So once one has run out of time, the lane also gets a
-// patient connection, and uses whichever is ready first.
+// connection with a long timeout, and uses whichever is ready first.
 const (
 	connectTimeout     = 2 * time.Second
 	slowConnectTimeout = time.Minute
@@ -35,7 +35,7 @@ func (p *peer) dialer(l lane, c *conn) func(context.Context, string) (net.Conn, 
 }
 
 // dialSlowlyLocked is called when c has run out of time. If c is the lane's connection and is not
-// ready, it starts the lane's patient one.
+// ready, it starts the lane's slow one.
 func (p *peer) dialSlowlyLocked(l lane, c *conn) {
 	if p.mu.conns[l] != c || c.GetState() == connectivity.Ready {
 		return
@@ -50,7 +50,7 @@ func (p *peer) dialSlowlyLocked(l lane, c *conn) {
 	p.mu.slow[l].Connect()
 }
 
-// firstReadyLocked returns the lane's connection or its patient one, if either is ready. The lane
+// firstReadyLocked returns the lane's connection or its slow one, if either is ready. The lane
 // keeps only that one. The caller must close idle unless it is nil.
 func (p *peer) firstReadyLocked(l lane) (ready, idle *conn) {
 	c, slow := p.mu.conns[l], p.mu.slow[l]

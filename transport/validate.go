@@ -106,7 +106,7 @@ type leaderChecker interface {
 // consistent calls a method of the Handler if that is a leaderChecker, and returns any error as a gRPC status.
 func consistent[Req any](ctx context.Context, t *Transport, check func(leaderChecker, context.Context, Req) error, req Req) error {
 	if c, ok := t.member.Handler.(leaderChecker); ok {
-		if err := check(c, ctx, req); errors.Is(err, kv.ErrQuota) { // the leader waits for room, and does not take the member for dead
+		if err := check(c, ctx, req); errors.Is(err, kv.ErrQuota) { // the leader waits for space, and does not take the member for dead
 			return wire.ToStatus(err)
 		} else if err != nil {
 			return status.Error(codes.Unavailable, err.Error())

@@ -14,14 +14,14 @@ import (
 // childMember says which member a process runs. It is zero in the parent.
 type childMember struct {
 	ID, Dir string
-	Table   string // id=addr of the founders, separated by commas
+	Table   string // id=addr of the initial members, separated by commas
 }
 
 // Register defines the flags through which Start passes a childMember to the child.
 func (m *childMember) Register(flags *flag.FlagSet) {
 	flags.StringVar(&m.ID, "member", "", "internal: the ID of the member that this process runs")
 	flags.StringVar(&m.Dir, "member-dir", "", "internal: its directory")
-	flags.StringVar(&m.Table, "member-table", "", "internal: id=addr of the founders")
+	flags.StringVar(&m.Table, "member-table", "", "internal: id=addr of the initial members")
 }
 
 // Start runs the member. The child gets all arguments of this process, which must end with flags,

@@ -36,9 +36,9 @@ func writeFile(t *testing.T, name, text string) {
 
 func TestPeersFlag(t *testing.T) {
 	for args, want := range map[string]string{
-		"--peers 2=127.0.0.1:2":                                      "1 founds 1=127.0.0.1:50051,2=127.0.0.1:2",
-		"--id a --peers b=localhost:2":                               "a founds a=127.0.0.1:50051,b=localhost:2",
-		"--id a --addr a:1 --peers b=b:1 --insecure":                 "a founds a=a:1,b=b:1",
+		"--peers 2=127.0.0.1:2":                                      "1 bootstraps 1=127.0.0.1:50051,2=127.0.0.1:2",
+		"--id a --peers b=localhost:2":                               "a bootstraps a=127.0.0.1:50051,b=localhost:2",
+		"--id a --addr a:1 --peers b=b:1 --insecure":                 "a bootstraps a=a:1,b=b:1",
 		"--id b --peers a=a:1,B=tcp://B:1, --insecure":               "b at b:1 lists a=a:1,b=b:1",
 		"--addr b:1 --peers a=a:1 --peers b=b:1 --insecure":          "b at b:1 lists a=a:1,b=b:1",
 		"--peers x=127.0.0.1:50051,y=127.0.0.1:2":                    "x at 127.0.0.1:50051 lists",
@@ -50,7 +50,7 @@ func TestPeersFlag(t *testing.T) {
 		"--id a --peers a=a:1,b=b":                                   `"b" has no port`,
 	} {
 		cfg, err := configOf(strings.Fields(args)...)
-		got := fmt.Sprintf("%s founds %s", cfg.ID, peerlist.Format(cfg.InitialCluster...))
+		got := fmt.Sprintf("%s bootstraps %s", cfg.ID, peerlist.Format(cfg.InitialCluster...))
 		if err != nil {
 			got = err.Error()
 		} else if cfg.Peers != "" {

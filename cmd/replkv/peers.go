@@ -14,7 +14,7 @@ import (
 )
 
 // readPeers interprets --peers. If the list contains this member, readPeers fills in m.id and
-// m.addr from it, and returns it as Config.Peers. Otherwise it returns the other founders.
+// m.addr from it, and returns it as Config.Peers. Otherwise it returns the other initial members.
 func (m *member) readPeers() (complete string, others []replkv.Member, err error) {
 	if len(m.peers) == 0 {
 		return "", nil, nil

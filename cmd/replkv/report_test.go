@@ -140,7 +140,7 @@ func TestReport(t *testing.T) {
 			s.unheard("1", time.Minute)
 			s.Answers["1"].Role, s.Answers["1"].MembershipIndex, s.Answers["1"].Members = "leader", 0, s.Answers["1"].GetMembers()[:1]
 		}, health.ClusterDegraded, "2 of 3 voters", "between 2 and 1", "1   host1:7000  CUT OFF"},
-		{"empty disk of a founder began another cluster", func(s *survey) {
+		{"empty disk of an initial member began another cluster", func(s *survey) {
 			for _, res := range s.Answers {
 				res.MembershipIndex = 1
 			}

@@ -217,7 +217,7 @@ func allDirectoriesLost(t *testing.T, w *world) {
 	for _, s := range w.servers {
 		s.start()
 	}
-	// These visits arrive before the restore. Under load, it can outlast a browser's patience.
+	// These visits arrive before the restore. Under load, it can outlast a browser's timeout.
 	var early sync.WaitGroup
 	for i := range sites {
 		early.Go(func() { w.servers[i%3].get(w.roots, site(i)) })

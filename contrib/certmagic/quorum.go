@@ -33,7 +33,7 @@ type source struct {
 	probing       bool
 }
 
-// attempt calls do once. A patience of 0 leaves the limit to ctx or the store.
+// attempt calls do once. A timeout of 0 leaves the limit to ctx or the store.
 func (q *source) attempt(ctx context.Context, timeout time.Duration, do func(context.Context) error) error {
 	limited := ctx
 	if timeout > 0 {

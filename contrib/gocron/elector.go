@@ -81,7 +81,7 @@ func (e *Elector) campaign(ctx context.Context, lost *concurrency.Lock) (_ *conc
 // Close lets another replica lead at once. Call it after the scheduler's Shutdown, and before the
 // store is closed.
 func (e *Elector) Close(ctx context.Context) error {
-	e.slot <- struct{}{} // IsLeader returns within its patience
+	e.slot <- struct{}{} // IsLeader returns within its timeout
 	defer func() { <-e.slot }()
 	e.closed = true
 	if e.lock == nil {

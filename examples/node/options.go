@@ -32,7 +32,7 @@ type options struct {
 	id      string
 	addr    string // address for peers and clients
 	dir     string
-	members []replkv.Member // the founding members, including this node; empty if join is set
+	members []replkv.Member // the initial members, including this node; empty if join is set
 	join    []string        // addresses of members to contact
 	verbose bool
 	usage   string
@@ -120,7 +120,7 @@ func parseID(s string) (int, error) {
 	return n, nil
 }
 
-// parsePeers determines the founding members. The list may include this node, so that all nodes can
+// parsePeers determines the initial members. The list may include this node, so that all nodes can
 // be started with the same list.
 func (o *options) parsePeers(words []string) error {
 	o.members = []replkv.Member{{ID: o.id, Addr: o.addr}}
@@ -146,7 +146,7 @@ func (o *options) parsePeers(words []string) error {
 }
 
 // parseJoin parses the addresses of members to contact. It rejects a list of peers, because that
-// would found a new cluster.
+// would bootstrap a new cluster.
 func (o *options) parseJoin(join string, peers []string) error {
 	if len(peers) > 0 {
 		return fmt.Errorf("set either -join or the peers %q, not both", strings.Join(peers, " "))

@@ -10,19 +10,19 @@
 # replace the strategy with {type: Recreate}. Otherwise the new pod and the old one wait for each other in an update.
 #
 # It needs three worker nodes. The scheduler also counts dead and tainted nodes when it spreads the pods, so the third pod
-# stays Pending while only two nodes can run it. Without that pod, no cluster is founded and nothing is restored.
+# stays Pending while only two nodes can run it. Without that pod, no cluster is bootstrapped and nothing is restored.
 # Delete a dead Node with kubectl delete node, and add a worker if fewer than three remain.
 #
 # If the first deploy had a wrong image, correct it, and then delete the ReplicaSet with the wrong one. Its pods are in
-# the name and never answer, so no cluster is founded, and the rollout waits forever. Deleted singly, they come back.
-# Do the same after a wrong bucket, because those pods never agree to a founding.
+# the name and never answer, so no cluster is bootstrapped, and the rollout waits forever. Deleted singly, they come back.
+# Do the same after a wrong bucket, because those pods never agree to a bootstrap.
 apiVersion: v1
 kind: Service
 metadata:
   name: store-members
 spec:
-  clusterIP: None # headless: the name stands for the addresses of all pods
-  publishNotReadyAddresses: true # founders must see each other before they are ready
+  clusterIP: None # headless: the name resolves to the addresses of all pods
+  publishNotReadyAddresses: true # initial members must see each other before they are ready
   selector: {app: store}
   ports:
     - {name: members, port: 7000}
@@ -80,7 +80,7 @@ spec:
           whenUnsatisfiable: DoNotSchedule
           # Dead and tainted nodes count as empty ones, so no worker gets a second pod while there is such a node.
           # If Kubernetes knows only two nodes, two voters get the same one, and stay there. This prevents that, but
-          # also a founding or a restore on two nodes:
+          # also a bootstrap or a restore on two nodes:
           # minDomains: 3
           matchLabelKeys: [pod-template-hash]
           labelSelector:

@@ -3,10 +3,10 @@
 #   replkv secret cluster.secret && kubectl create secret generic app --from-file=secret=cluster.secret
 #
 # A pod without an address is missing from the name. While no pod with data runs, as after scaling to zero, add at most
-# two pods with new volumes. Three could found a second cluster while the others wait for their volumes.
+# two pods with new volumes. Three could bootstrap a second cluster while the others wait for their volumes.
 #
 # If the first deploy had a wrong image, correct it, and then delete the pods that have the wrong one. They are in the
-# name and never answer, so no cluster is founded, and the update waits forever.
+# name and never answer, so no cluster is bootstrapped, and the update waits forever.
 #
 # docs/kubernetes.md says how to scale. To run one replica alone, leave out the settings for voters and joining.
 apiVersion: v1
@@ -14,7 +14,7 @@ kind: Service
 metadata:
   name: app-members
 spec:
-  clusterIP: None # headless: the name stands for the addresses of all pods
+  clusterIP: None # headless: the name resolves to the addresses of all pods
   publishNotReadyAddresses: true # otherwise it could hide every member that has data
   selector: {app: app}
   ports:

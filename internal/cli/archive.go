@@ -79,7 +79,7 @@ func (a *Archiving) Define(f Flags) {
 	f.StringVar(&a.Location, "archive", "", "copy every change to this `location`: s3://bucket/prefix, or a directory that all members share, as /path or ./path")
 	f.DurationVar(&a.Settings.Retention, "archive-retention", 7*24*time.Hour, "how far back the archive can restore; negative: keep everything")
 	f.DurationVar(&a.Settings.MaxLoss, "archive-max-loss", 5*time.Second, "how many seconds of writes may be lost with the whole cluster")
-	f.BoolVar(&a.Settings.RestoreEmpty, "archive-restore", false, "restore from --archive instead of founding an empty cluster; for a single member, or with replkv serve --voters")
+	f.BoolVar(&a.Settings.RestoreEmpty, "archive-restore", false, "restore from --archive instead of bootstrapping an empty cluster; for a single member, or with replkv serve --voters")
 	f.StringVar(&a.Settings.Timeline, "timeline", "", "for --archive-restore: `name` of the timeline to restore, together with its continuations")
 	f.BoolVar(&a.Settings.Unencrypted, "archive-unencrypted", false, "go on without encryption in an archive that is encrypted")
 	a.Keys.Encrypts(f)

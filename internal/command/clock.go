@@ -22,7 +22,7 @@ type Clock struct {
 	// FirstProposed and FirstRevision describe the cluster's first command in format 4. All its
 	// backups share them.
 	FirstProposed, FirstRevision uint64
-	// Restored is true from a founding until the first command, which raises the revision.
+	// Restored is true from a bootstrap until the first command, which raises the revision.
 	Restored bool
 }
 

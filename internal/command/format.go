@@ -14,7 +14,7 @@ const (
 	Format2 kv.Format = 2
 	// Format3 names each history, and tells removals by an operator from those for silence.
 	Format3 kv.Format = 3
-	// Format4 has one running time for all leases, raises the revision after a founding, and limits
+	// Format4 has one running time for all leases, raises the revision after a bootstrap, and limits
 	// what comparisons read.
 	Format4 kv.Format = 4
 	// Format5 keeps the leases of keys with a TTL on disk, without a limit.
@@ -39,7 +39,7 @@ const (
 )
 
 const (
-	// BootstrapGap is how far a founding raises the revision. The old cluster may have carried on
+	// BootstrapGap is how far a bootstrap raises the revision. The old cluster may have carried on
 	// after its backup, and its clients may remember revisions from that time. At a million
 	// revisions per second, it would need twelve days to cross the gap.
 	BootstrapGap = 1_000_000_000_000

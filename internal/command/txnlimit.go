@@ -20,7 +20,7 @@ const (
 	LimitResponseBytes = 1 << 20
 	LimitRangeKeys     = 100_000
 	LimitRangeBytes    = 16 << 20
-	// LimitReadBytes leaves room for the largest ranges and response, so that only comparisons of
+	// LimitReadBytes leaves space for the largest ranges and response, so that only comparisons of
 	// values, or many passes over deleted keys, reach it.
 	LimitReadBytes = 32 << 20
 	LimitDeadKeys  = 1_000_000 // up to format 1

@@ -16,7 +16,7 @@ const retryPause = 100 * time.Millisecond
 // KeepAlive keeps a lease alive until ctx or stop is done. stop is done when the store or client closes.
 //
 // once sends a single keep-alive and returns the TTL. KeepAlive calls it three times per TTL. A call may
-// take at most patience, and no longer than the lease has left, because a call that tries several
+// take at most timeout, and no longer than the lease has left, because a call that tries several
 // members must reach a working one in time. After an error, KeepAlive tries again, unless final or over
 // returns true for an error that does not pass by itself. over may be nil.
 func KeepAlive(ctx, stop context.Context, timeout time.Duration, once func(context.Context) (time.Duration, error), over func(error) bool) error {

@@ -107,7 +107,7 @@ func (ls *Lines) Await(ctx context.Context, req TurnRequest) kv.Revision {
 	}
 }
 
-// join returns nil if there is no room for w.
+// join returns nil if there is no space for w.
 func (ls *Lines) join(req TurnRequest, w *waiter) *line {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()

@@ -18,7 +18,7 @@ import (
 // slow, or may have called one that waits.
 const timeout = 2 * time.Second
 
-// The network time of timeoutInWrites writes is added to patience, up to as much again. Before an
+// The network time of timeoutInWrites writes is added to timeout, up to as much again. Before an
 // Update can commit, each other member may commit once, and the leader several times.
 const timeoutInWrites = 12
 

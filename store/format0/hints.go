@@ -50,8 +50,8 @@ func (r Rules) hintCount(lease uint64) (hintCount, error) {
 // Reservations counts the hints that one operation adds to each lease.
 type Reservations map[uint64]struct{ keys, bytes uint64 }
 
-// Reserve reports whether the lease has room for the key, in addition to the keys that the
-// operation has already reserved room for.
+// Reserve reports whether the lease has space for the key, in addition to the keys that the
+// operation has already reserved space for.
 func (r Rules) Reserve(reserved Reservations, lease uint64, key string) (bool, error) {
 	if hint, err := get(r.Batch, hintKey(lease, key)); hint != nil || err != nil {
 		return true, err
@@ -80,7 +80,7 @@ func (r Rules) BeforeTxn(t *kv.Txn) error {
 	return nil
 }
 
-// MakeSpace removes the stale hints of a lease that has no room for the keys. It must be called
+// MakeSpace removes the stale hints of a lease that has no space for the keys. It must be called
 // before the operation changes anything. It has no effect if the lease does not exist.
 func (r Rules) MakeSpace(lease uint64, keys ...string) error {
 	row, err := get(r.Batch, rulesKey(rowHintCount, lease))

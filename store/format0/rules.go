@@ -155,7 +155,7 @@ func walk(t *kv.Txn, fn func(*kv.Op)) {
 // previous entry that was applied.
 type Use struct{ Millis, Index uint64 }
 
-// Evict returns the session that ends when there is no room for a new one.
+// Evict returns the session that ends when there is no space for a new one.
 func Evict(sessions iter.Seq2[command.SessionID, Use]) (oldest command.SessionID) {
 	var at Use
 	for id, u := range sessions {

@@ -36,8 +36,8 @@ func size(fs disk.FS, dir string) (n uint64, err error) {
 	return n, nil
 }
 
-// CheckSpace returns an error that wraps syscall.ENOSPC unless the file system of dir has room for
-// a conversion that needs n bytes. A file system that does not know its size always has room.
+// CheckSpace returns an error that wraps syscall.ENOSPC unless the file system of dir has space for
+// a conversion that needs n bytes. A file system that does not know its size always has space.
 func CheckSpace(fs disk.FS, dir string, n uint64) error {
 	du, err := fs.GetDiskUsage(dir)
 	n += slack

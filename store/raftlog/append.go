@@ -49,7 +49,7 @@ func CheckEntries(entries []*raft.Log) (size int64, err error) {
 
 // encoded is a batch of entries that is ready to be written.
 type encoded struct {
-	frame   []byte     // begins with room for its head
+	frame   []byte     // begins with space for its head
 	rows    [][]byte   // in frame
 	entries []raft.Log // as GetLog returns them
 }
@@ -82,7 +82,7 @@ func (l *Log) encode(entries []*raft.Log) (encoded, error) {
 	return encoded{b, rows, stored}, nil
 }
 
-// maxSpareFrame limits the buffer that is kept. It has room for two entries of 1 MiB.
+// maxSpareFrame limits the buffer that is kept. It has space for two entries of 1 MiB.
 const maxSpareFrame = 3 << 20
 
 // recycle keeps the buffer of a written frame for the next one, unless the tail refers to it.

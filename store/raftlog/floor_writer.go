@@ -79,7 +79,7 @@ func (k *floorWriter) run() {
 	}
 }
 
-// wait waits for either channel. It returns false if the keeper has been closed or has failed.
+// wait waits for either channel. It returns false if the writer has been closed or has failed.
 func (k *floorWriter) wait(changed <-chan struct{}, due <-chan time.Time) bool {
 	select {
 	case <-changed:

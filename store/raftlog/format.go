@@ -137,7 +137,7 @@ func decodeEntry(index uint64, row []byte, l *raft.Log) {
 	l.Data = shared(row[middle:end])
 }
 
-// shared returns b as readers get it: nil if it is empty, and without room to append.
+// shared returns b as readers get it: nil if it is empty, and without space to append.
 func shared(b []byte) []byte {
 	if len(b) == 0 {
 		return nil

@@ -9,7 +9,7 @@ import (
 
 const (
 	// DefaultCacheBytes is enough for the entries that replication reads for followers that are
-	// keeping up. The cache must have room for several 1 MiB entries. A larger cache would not help,
+	// keeping up. The cache must have space for several 1 MiB entries. A larger cache would not help,
 	// because read-ahead serves a lagging follower at about the same cost.
 	DefaultCacheBytes = 8 << 20
 

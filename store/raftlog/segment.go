@@ -333,7 +333,7 @@ func misleads(f *frame, b, content []byte) bool {
 // zeros is what grow writes.
 var zeros [128 << 10]byte
 
-// grow makes room for a frame of n bytes, and for later frames, by writing zeros. The syncs of these
+// grow makes space for a frame of n bytes, and for later frames, by writing zeros. The syncs of these
 // frames are then faster, because the file system does not have to store the file's new size, or
 // which blocks contain data. For large frames, writing twice would cost more.
 func (s *segment) grow(n int) error {

@@ -6,7 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// tailAge is how long a row stays in the cache at least, if there is room. Followers and the archive
+// tailAge is how long a row stays in the cache at least, if there is space. Followers and the archive
 // read an entry within seconds. Without this limit, a quiet store would fill the cache for days.
 const tailAge = time.Minute
 

@@ -258,7 +258,7 @@ func TestRefusingMemberKeepsQuorum(t *testing.T) {
 	})
 }
 
-// fullForRepairs has no room for a second state while it is on.
+// fullForRepairs has no space for a second state while it is on.
 type fullForRepairs struct{ on atomic.Bool }
 
 func (f *fullForRepairs) wrap(_ int, fs disk.FS) disk.FS { return noFreshState{fs, &f.on} }

@@ -212,7 +212,7 @@ func TestFullDiskNeitherLeadsNorIsPromoted(t *testing.T) {
 		for _, i := range []int{0, 1, nonvoter} {
 			full[i].Store(true)
 		}
-		c.wait("a leader with room", func() bool { i, ok := c.in.LeaderNow(); return ok && i > 1 })
+		c.wait("a leader with space", func() bool { i, ok := c.in.LeaderNow(); return ok && i > 1 })
 		<-time.After(10 * electionTimeout)
 		db := c.DB(c.Leader())
 		if _, err := db.Set(t.Context(), "k", nil); err != nil {

@@ -149,7 +149,7 @@ func (c *Cluster) has(name string, n int) {
 	}
 }
 
-// TestCrashBootstrap crashes one of three members while they are founding the cluster.
+// TestCrashBootstrap crashes one of three members while they are bootstrapping the cluster.
 func TestCrashBootstrap(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()
@@ -170,7 +170,7 @@ func TestCrashBootstrap(t *testing.T) {
 	})
 }
 
-// TestCrashFounding is like TestCrashBootstrap when all founders must answer, so the others may have to wait for the crashed member.
+// TestCrashFounding is like TestCrashBootstrap when all initial members must answer, so the others may have to wait for the crashed member.
 func TestCrashFounding(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()

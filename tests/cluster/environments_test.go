@@ -147,7 +147,7 @@ func TestRolloutUnderAnotherName(t *testing.T) {
 		for old := range 3 {
 			i := c.in.Add()
 			s.names[i], running = renamed, append(running, c.in.At(i).Addr)
-			s.set(production, renamed, running...) // the first name never stands for the new replicas
+			s.set(production, renamed, running...) // the first name never resolves to the new replicas
 			c.Restart(i)
 			c.watch("the new replica to be ready", func() bool { return c.passesReadyz(i) })
 			c.retire(old)

@@ -9,7 +9,7 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// TestFirstMemberDoesNotLeadAgain cuts off the founder of a grown cluster while it replays the
+// TestFirstMemberDoesNotLeadAgain cuts off the initial member of a grown cluster while it replays the
 // beginning of the log on an empty disk. Its newest configuration is then the one in which it was
 // the only voter.
 func TestFirstMemberDoesNotLeadAgain(t *testing.T) {

@@ -45,7 +45,7 @@ func patient(electionTimeout time.Duration) Option {
 }
 
 // manual selects InitialCluster, Join and InsecurePeers, without Voters. It is for tests of that
-// way to found a cluster, and for those in which an operator manages the members.
+// way to bootstrap a cluster, and for those in which an operator manages the members.
 func manual(c *Cluster) { c.manual = true }
 
 // byMajority is like manual, but a majority of InitialCluster starts the cluster, as in replkv-etcd.

@@ -200,7 +200,7 @@ func TestSecondProcess(t *testing.T) {
 	})
 }
 
-// TestOtherCluster covers a member that tries to found a second cluster with members of a running
+// TestOtherCluster covers a member that tries to bootstrap a second cluster with members of a running
 // one, and a joining member with the wrong token. Both must stop with an explanation, and must not
 // affect the running cluster.
 func TestOtherCluster(t *testing.T) {
@@ -229,7 +229,7 @@ func TestOtherCluster(t *testing.T) {
 	})
 }
 
-// TestFoundersMeetRunningCluster checks that founding members with empty disks do not found their
+// TestFoundersMeetRunningCluster checks that initial members with empty disks do not bootstrap their
 // cluster again while another cluster is running on one of the machines in InitialCluster. This
 // happens when a cluster has been recovered on one machine and the other members return with their
 // old configuration.

@@ -7,7 +7,7 @@ import (
 )
 
 // These tests allocate much, so few collections save about a fifth of their time. But every engine
-// that a test makes fail stays in memory with its disk, some gigabytes in all. So the room between
+// that a test makes fail stays in memory with its disk, some gigabytes in all. So the space between
 // collections comes from a fixed amount that is never touched, and only a little of it grows with
 // the heap.
 func TestMain(m *testing.M) {

@@ -114,7 +114,7 @@ func (c *Cluster) tableBy(by int) replkv.Membership {
 }
 
 // TestMembershipUnderLoad makes a series of membership changes while writes are in progress: a
-// member joins and is promoted, a founding member is removed, leadership is transferred, and all
+// member joins and is promoted, an initial member is removed, leadership is transferred, and all
 // members restart at the same time with new addresses. No acknowledged write may be lost.
 func TestMembershipUnderLoad(t *testing.T) {
 	sweep.Heavy(t)
@@ -134,7 +134,7 @@ func TestMembershipUnderLoad(t *testing.T) {
 		c.WaitReady()
 		l.passes(200)
 
-		// Remove a founding member that is the leader. It hands over leadership first.
+		// Remove an initial member that is the leader. It hands over leadership first.
 		const old = 0
 		c.Lead(old)
 		c.Remove((old+1)%3, old)

@@ -68,7 +68,7 @@ func TestSurvivorOfRestoreWithoutData(t *testing.T) {
 	})
 }
 
-// TestClaimOfFailedFounding has the bucket fail right after a founder's claim. Then the old members
+// TestClaimOfFailedFounding has the bucket fail right after an initial member's claim. Then the old members
 // return.
 func TestClaimOfFailedFounding(t *testing.T) {
 	sweep.Heavy(t)

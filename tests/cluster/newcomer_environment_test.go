@@ -259,7 +259,7 @@ func TestFounderWithoutDataVotesWithoutTheNameServer(t *testing.T) {
 			if _, err := c.in.At(2).FS.Stat("data/founders"); err == nil {
 				break
 			} else if time.Since(began) > time.Minute {
-				t.Fatalf("m2 has not founded the cluster: %v", err)
+				t.Fatalf("m2 has not bootstrapped the cluster: %v", err)
 			}
 		}
 		c.in.Add()

@@ -80,12 +80,12 @@ func TestNewClusterNeedsOnlyAMajority(t *testing.T) {
 		}
 		c.wantFormat(command.ServedFormat)
 		if c.DB(1).Status().Lineage != [16]byte{} {
-			t.Error("the cluster has a lineage, although the last founder may have the data of an earlier one")
+			t.Error("the cluster has a lineage, although the last initial member may have the data of an earlier one")
 		}
 		c.Restart(2)
 		wantRotation(t, c.DB(2))
 		if c.DB(1).Status().Lineage == [16]byte{} {
-			t.Error("the cluster has no lineage, although all founders have taken part")
+			t.Error("the cluster has no lineage, although all initial members have taken part")
 		}
 	})
 }
@@ -300,7 +300,7 @@ func TestNoMemberIsReadyWithoutABaseAfterAnOldArchive(t *testing.T) {
 	})
 }
 
-// The previous release founds such a backup without raising its format, and so gets another state.
+// The previous release bootstraps such a backup without raising its format, and so gets another state.
 func TestFoundersOfAnOldBackupNeedOneRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		source := newMixed(t, 1, release{knows: command.Format3})

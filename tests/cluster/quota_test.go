@@ -202,7 +202,7 @@ func TestQuota(t *testing.T) {
 		q.allExceeded(false)
 		for i, s := range stores {
 			if err := q.put(s); err != nil {
-				t.Errorf("Set %d, when there is room again: %v", i, err)
+				t.Errorf("Set %d, when there is space again: %v", i, err)
 			}
 		}
 		q.until("three members to report that the quota is exceeded, and that it no longer is", func() bool { return q.changes.Load() >= 6 })

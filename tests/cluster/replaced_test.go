@@ -396,7 +396,7 @@ func TestArchiveVanishesWhileEmptyMembersWait(t *testing.T) {
 				mount.unmounted.Store(true)
 				time.Sleep(catalog.QuietPeriod)
 				if _, err := c.DB(1).Get(t.Context(), "first"); errors.Is(err, replkv.ErrNotFound) {
-					t.Fatal("the members have founded an empty cluster")
+					t.Fatal("the members have bootstrapped an empty cluster")
 				}
 				c.says(0, "now looks empty")
 				mount.unmounted.Store(false)

@@ -223,7 +223,7 @@ func TestDiskErrorPointsOfRestoringFounder(t *testing.T) {
 	})
 }
 
-// TestEngineOfRestoringFounderFails checks that the founder stops. Its failed engine keeps a lock,
+// TestEngineOfRestoringFounderFails checks that the initial member stops. Its failed engine keeps a lock,
 // so no further attempt in that process could succeed.
 func TestEngineOfRestoringFounderFails(t *testing.T) {
 	sweep.Heavy(t)
@@ -253,7 +253,7 @@ func TestBucketErrorPointsOfRestoringFounder(t *testing.T) {
 	}
 }
 
-// TestCloseWhileRestoredStateIsInstalled checks that a closing founder does not delete the restored
+// TestCloseWhileRestoredStateIsInstalled checks that a closing initial member does not delete the restored
 // state while raft is still flushing it. The engine would fail, and its goroutines would remain.
 func TestCloseWhileRestoredStateIsInstalled(t *testing.T) {
 	sweep.Heavy(t)

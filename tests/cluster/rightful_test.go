@@ -321,7 +321,7 @@ func TestOnlyVoterBelowFloor(t *testing.T) {
 	})
 }
 
-// TestRemovedBeforeFirstStart checks that a founding member that was removed before it first
+// TestRemovedBeforeFirstStart checks that an initial member that was removed before it first
 // started learns that it was removed.
 func TestRemovedBeforeFirstStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

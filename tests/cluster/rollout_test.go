@@ -33,7 +33,7 @@ func (c *Cluster) surge() int {
 	return i
 }
 
-// kill ends members for good. The name still stands for them.
+// kill ends members for good. The name still resolves to them.
 func (c *Cluster) kill(members ...int) {
 	for _, i := range members {
 		c.Crash(i)
@@ -116,7 +116,7 @@ func TestShutdownKeepsTheQuorum(t *testing.T) {
 func TestGoodbyeEndsTheWaitForAVoter(t *testing.T) {
 	replicas(t, 3, func(t *testing.T, c *Cluster) {
 		c.Lead(0)
-		c.Stop(2) // the name still stands for it
+		c.Stop(2) // the name still resolves to it
 		c.in.At(2).Out = true
 		began, i := time.Now(), c.deploy(c.in.Add())
 		if c.watch("the spare to vote", func() bool { return c.voter(0, i) }); time.Since(began) > silence/2 {

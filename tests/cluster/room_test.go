@@ -20,7 +20,7 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// These tests have a member that waits for a repair, on a disk without room for a second state.
+// These tests have a member that waits for a repair, on a disk without space for a second state.
 
 const (
 	smallDisk   = 10 << 20
@@ -47,7 +47,7 @@ func (d *tightDisk) free() int64 {
 // leave lets the other programs take or free space, until that many bytes are free.
 func (d *tightDisk) leave(bytes int64) { d.left.Store(d.used() + bytes) }
 
-// starve restarts a member with damaged files, and with room for only a few more entries.
+// starve restarts a member with damaged files, and with space for only a few more entries.
 func (c *Cluster) starve(i int, pattern string) *tightDisk {
 	c.t.Helper()
 	c.setNoise(c.Leader(), "state", 24)
@@ -165,7 +165,7 @@ func TestRepairTakesTheLastRoom(t *testing.T) {
 		c := NewCluster(t, 3)
 		c.Lead(0)
 		d := c.starve(2, manifests)
-		// It misses a fixed number of entries. Many more would take the room that the state needs.
+		// It misses a fixed number of entries. Many more would take the space that the state needs.
 		for n := 0; n == 0 || c.DB(2).Status().LastLogIndex == c.DB(0).Status().LastLogIndex; n++ {
 			if n > 16 {
 				t.Fatal("the member does not stop storing entries")
@@ -231,7 +231,7 @@ func TestSpareReplacesVoterWithoutRoom(t *testing.T) {
 	})
 }
 
-// TestLargeEntryDoesNotKeepSmallOnesOut leaves room for one large entry, and not for a second.
+// TestLargeEntryDoesNotKeepSmallOnesOut leaves space for one large entry, and not for a second.
 func TestLargeEntryDoesNotKeepSmallOnesOut(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()

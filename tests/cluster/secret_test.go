@@ -266,7 +266,7 @@ func TestPeersSurviveAnInterruptedFounding(t *testing.T) {
 	}
 }
 
-// A write that waits for the cluster must not present a directory that is only half founded.
+// A write that waits for the cluster must not present a directory that is only half bootstrapped.
 func TestPeersFoundOnASlowDisk(t *testing.T) {
 	withListed(t, 3, func(t *testing.T, c *listed) {
 		c.in.Edges = func(_ int, e *hook.Edges) {

@@ -109,7 +109,7 @@ func TestCopyThatDoesNotFitWaits(t *testing.T) {
 			d, fs := newSharedDisk(disk.NewMem())
 			db := openAlone(t, fs, replkv.Config{LogStore: func(dir string) (replkv.LogStore, error) {
 				l, err := raftlog.Open(dir, raftlog.Options{FS: fs})
-				return struct{ *raftlog.Log }{l}, err // the built-in log would make room for the copy
+				return struct{ *raftlog.Log }{l}, err // the built-in log would make space for the copy
 			}})
 			for i := range c.compressible {
 				_, err := db.Set(t.Context(), fmt.Sprint("zeros/", i), make([]byte, 1<<20))
@@ -132,7 +132,7 @@ func TestCopyThatDoesNotFitWaits(t *testing.T) {
 
 			before := db.Status().StateBytes
 			d.left.Add(20_000_000)
-			until(t, "nothing is freed, although there is room for it", func() bool { return db.Status().StateBytes < before-4_000_000 })
+			until(t, "nothing is freed, although there is space for it", func() bool { return db.Status().StateBytes < before-4_000_000 })
 		})
 	}
 }

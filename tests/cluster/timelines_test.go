@@ -22,7 +22,7 @@ import (
 	"github.com/replkv/replkv/internal/upkeep/archiver"
 )
 
-// archivedLater founds a single member without an archive, and then restarts it with one. So the
+// archivedLater bootstraps a single member without an archive, and then restarts it with one. So the
 // archive may have another cluster's data.
 func archivedLater(t *testing.T, a archive.Config) *Cluster {
 	var present archive.Config

@@ -58,7 +58,7 @@ func TestWriteSkew(t *testing.T) {
 	})
 }
 
-// TestPhantom runs two Updates that each book a room if it is free. They must not both succeed,
+// TestPhantom runs two Updates that each book a space if it is free. They must not both succeed,
 // even though the keys they read do not exist yet.
 func TestPhantom(t *testing.T) {
 	for name, none := range map[string]func(*replkv.Tx) bool{
@@ -85,7 +85,7 @@ func TestPhantom(t *testing.T) {
 				}
 				interleaved(t, c, book("a"), book("b"))
 				if n := count(t, c.DB(2), replkv.Prefix("room/1/")); n != 1 {
-					t.Errorf("the room has %d bookings", n)
+					t.Errorf("the space has %d bookings", n)
 				}
 			})
 		})

@@ -32,7 +32,7 @@ func TestJoinAfterConversion(t *testing.T) {
 }
 
 // TestStateLeavesTheFirstEntry checks that a converted state does not end at index 1, where a
-// founder that starts late could continue from its own first entry.
+// initial member that starts late could continue from its own first entry.
 func TestStateLeavesTheFirstEntry(t *testing.T) {
 	mem := disk.NewMem()
 	load(t, 0, "unflushed").unpack(t, "m0", mem, "data")

@@ -245,7 +245,7 @@ func TestGetsWithManyStalenesses(t *testing.T) {
 	})
 }
 
-// A response has room for only a few of these values.
+// A response has space for only a few of these values.
 func TestLargeValuesAreReadInParallel(t *testing.T) {
 	withGetters(t, func(g *getters) {
 		large := strings.Repeat("x", 200_000)

@@ -89,7 +89,7 @@ func (r *run) installSnapshot() {
 	r.loseLeader(planned, func() { r.check(r.c.Lead(behind)) })
 }
 
-// restore replaces the cluster with one that is founded from its backup.
+// restore replaces the cluster with one that is bootstrapped from its backup.
 func (r *run) restore() {
 	r.loseLeader(restored, func() {
 		var backup bytes.Buffer

@@ -127,7 +127,7 @@ func besideSlowCompactions(t *testing.T, ttl time.Duration, deleteSome func(w *w
 		}
 		// The store may recover from that, but only by chance.
 		if least := w.disks[0].usage()["(least free)"] << 10; least <= 2*disk.LastMargin {
-			w.Errorf("a compaction has run out of room: %d bytes were free, want more than %d", least, 2*disk.LastMargin)
+			w.Errorf("a compaction has run out of space: %d bytes were free, want more than %d", least, 2*disk.LastMargin)
 		}
 	})
 }

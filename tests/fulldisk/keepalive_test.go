@@ -117,7 +117,7 @@ func TestKeepAlivesWaitForRoom(t *testing.T) {
 				}
 				lock, err := db.Grant(w.Context(), time.Hour)
 				w.must("Grant", err)
-				w.sleep(30 * time.Second) // the flushes of the load need more room than is left below
+				w.sleep(30 * time.Second) // the flushes of the load need more space than is left below
 				for i := range members {
 					if i != roomy {
 						w.leave(i, 3*mib+mib/2)
@@ -136,7 +136,7 @@ func TestKeepAlivesWaitForRoom(t *testing.T) {
 				for i := range members {
 					w.enlarge(i)
 				}
-				w.must("KeepAliveOnce with room", w.keepAlive(db, leases[:200]))
+				w.must("KeepAliveOnce with space", w.keepAlive(db, leases[:200]))
 			})
 		})
 	}

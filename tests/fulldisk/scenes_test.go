@@ -47,7 +47,7 @@ func (w *world) leave(member int, bytes int64) {
 	}
 }
 
-// TestDeletingThroughLargerDisk deletes through a member that has room, while the other two are
+// TestDeletingThroughLargerDisk deletes through a member that has space, while the other two are
 // full.
 func TestDeletingThroughLargerDisk(t *testing.T) {
 	sweep.Heavy(t)
@@ -111,7 +111,7 @@ func TestDeletingPastOneFullFollower(t *testing.T) {
 		w := newWorld(t, 0, setting{members: 3, total: 64 * mib, free: 64 * mib})
 		w.must("Lead", w.cluster.Lead(0))
 		db := w.cluster.DB(0)
-		for i := range 40 { // more than the follower reports room for, but too few to stop it
+		for i := range 40 { // more than the follower reports space for, but too few to stop it
 			_, err := db.Set(w.Context(), fmt.Sprintf("%s%01000d", dataPrefix, i), nil)
 			w.must("Set", err)
 		}
@@ -189,7 +189,7 @@ func (w *world) take(left int64) {
 	w.must("take space", disk.Occupy(w.disks[0], "other", int64(usage.AvailBytes)-left))
 }
 
-// TestLocksEndWhileDeletionsWait leaves so little room that no other key can be deleted.
+// TestLocksEndWhileDeletionsWait leaves so little space that no other key can be deleted.
 func TestLocksEndWhileDeletionsWait(t *testing.T) {
 	play(t, 0, smallest, func(w *world) {
 		ctx, db := w.Context(), w.single
@@ -226,7 +226,7 @@ func TestLocksEndWhileDeletionsWait(t *testing.T) {
 		w.must("free space", w.disks[0].Remove("other"))
 		w.sleep(10 * time.Second)
 		if _, err := db.Get(ctx, "ttl"); !errors.Is(err, replkv.ErrNotFound) {
-			w.Errorf("the key with a TTL, once there is room: %v", err)
+			w.Errorf("the key with a TTL, once there is space: %v", err)
 		}
 	})
 }

@@ -41,8 +41,8 @@ func (w *world) holdKey(db *replkv.DB, key string, ttl time.Duration) (stop func
 	}
 }
 
-// TestKeyOutlastsKeepAlivesThatWait has disks with room for deletions. Only those with 12 MiB also
-// have room for keep-alives.
+// TestKeyOutlastsKeepAlivesThatWait has disks with space for deletions. Only those with 12 MiB also
+// have space for keep-alives.
 func TestKeyOutlastsKeepAlivesThatWait(t *testing.T) {
 	sweep.Heavy(t)
 	for _, members := range []int{1, 3} {

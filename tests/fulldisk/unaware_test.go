@@ -97,7 +97,7 @@ func TestOnlyRangesAskForRoom(t *testing.T) {
 	})
 }
 
-// TestDeletingThroughMemberThatStaysBehind checks that a deletion does not wait for the room that
+// TestDeletingThroughMemberThatStaysBehind checks that a deletion does not wait for the space that
 // only a deletion can make.
 func TestDeletingThroughMemberThatStaysBehind(t *testing.T) {
 	sweep.Heavy(t)
@@ -172,7 +172,7 @@ func TestShutdownWaitsForDeletionThatAsksForRoom(t *testing.T) {
 }
 
 // TestDeletingDisregardsOneLowFollower checks that a new leader finds out that an idle follower has
-// plenty of room.
+// plenty of space.
 func TestDeletingDisregardsOneLowFollower(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -181,7 +181,7 @@ func TestDeletingDisregardsOneLowFollower(t *testing.T) {
 		w.enlarge(1)
 		w.must("Lead", w.cluster.Lead(0))
 		db := w.cluster.DB(0)
-		for range 20 { // more than the follower reports room for, but too few to stop it
+		for range 20 { // more than the follower reports space for, but too few to stop it
 			txn, _ := w.txn(shape{keyBytes: 1000})
 			_, err := db.Txn(w.Context(), txn)
 			w.must("Txn", err)

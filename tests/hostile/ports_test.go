@@ -26,7 +26,7 @@ import (
 // commandFiles is how many descriptors a command may open.
 const commandFiles = 1536
 
-// Connections that are left open, on all ports of a command at once, must leave room for the store,
+// Connections that are left open, on all ports of a command at once, must leave space for the store,
 // its clients and its probes.
 func TestEveryPortOfReplkv(t *testing.T) {
 	a, text := reserve(t, 3), secret.Generate()

@@ -57,7 +57,7 @@ func TestNewClientInFlood(t *testing.T) {
 func (c *cluster) floodSessions() {
 	kv := replkvv1.NewKVClient(c.dial(0))
 	together(900, func(int) {
-		for range 12 { // 10,800 in total, but there is only room for 10,000
+		for range 12 { // 10,800 in total, but there is only space for 10,000
 			kv.OpenSession(c.t.Context(), &replkvv1.OpenSessionRequest{}) // may be refused
 		}
 	})

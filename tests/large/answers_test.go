@@ -81,7 +81,7 @@ func TestLargeAnswersTakeTurns(t *testing.T) {
 				})
 				time.Sleep(time.Second / 3)
 				if n := encoded.highest(); n > maxAnswers || n < maxAnswers/2 {
-					t.Errorf("the member has encoded %d answers, and has room for %d", n, maxAnswers)
+					t.Errorf("the member has encoded %d answers, and has space for %d", n, maxAnswers)
 				}
 				within(t, 4*time.Second, "the crowd", func() error { all.Wait(); return nil })
 			})
@@ -105,7 +105,7 @@ func TestFastReaderPassesSlowCrowd(t *testing.T) {
 	})
 }
 
-// The client is known to be slow, so it would get no room before the crowd.
+// The client is known to be slow, so it would get no space before the crowd.
 func TestSmallReadsDoNotWaitForRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, ctx := single(t), t.Context()
@@ -148,7 +148,7 @@ func TestPausedScansLoseOnlyTheirTurn(t *testing.T) {
 		s := single(t, countAnswers(&unread))
 		s.fill(items)
 		other := s.client(valueBytes)
-		must(t, get(t.Context(), other)) // it is slow, and so needs the room of the crowd
+		must(t, get(t.Context(), other)) // it is slow, and so needs the space of the crowd
 		unread.add(-1)
 		all := s.crowd(clients, valueBytes*4, func(ctx context.Context, c *client.Client) error {
 			n := 0
@@ -258,7 +258,7 @@ func TestGetThatWaitsKeepsItsRevision(t *testing.T) {
 	})
 }
 
-// Streams that nobody reads take the connection's share of the room. Its small answers must not pass
+// Streams that nobody reads take the connection's share of the space. Its small answers must not pass
 // for their progress.
 func TestPausedStreamsHoldUpNoCallOfTheirConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -277,7 +277,7 @@ func TestPausedStreamsHoldUpNoCallOfTheirConnection(t *testing.T) {
 	})
 }
 
-// The queue is longer than the deadline allows. The room has 48 places, and each answer takes 4 s.
+// The queue is longer than the deadline allows. The space has 48 places, and each answer takes 4 s.
 func TestOverloadedRoomServesWhatItCan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := single(t)

@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	// container has room for 16 large answers and 8 MiB of uploads, besides the express lanes. Transfers
+	// container has space for 16 large answers and 8 MiB of uploads, besides the express lanes. Transfers
 	// that take more than half a second get twice as much again.
 	container  = 512 << 20
 	maxAnswers = 16 + 4

@@ -58,7 +58,7 @@ func TestLargeWritesTakeTurns(t *testing.T) {
 		var received gauge
 		single(t, slowWrites(&received, 2500*time.Millisecond)).crowd(30, 0, set).Wait()
 		if n := received.highest(); n > maxUploads || n < maxUploads/2 {
-			t.Errorf("the member has held %d bytes of requests, and has room for %d", n, maxUploads)
+			t.Errorf("the member has held %d bytes of requests, and has space for %d", n, maxUploads)
 		}
 	})
 }
@@ -77,12 +77,12 @@ func TestMediumWritesOfManyClientsTakeTurns(t *testing.T) {
 			return errOf(c.Set(ctx, "medium", megabyte[:mediumBytes]))
 		}).Wait()
 		if n := received.highest(); n > maxUploads {
-			t.Errorf("the member has held %d bytes of requests, and has room for %d", n, maxUploads)
+			t.Errorf("the member has held %d bytes of requests, and has space for %d", n, maxUploads)
 		}
 	})
 }
 
-// Together, the members have more room than the leader's limit.
+// Together, the members have more space than the leader's limit.
 func TestGrantedWritesAreNotRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t, 3, func(_ int, cfg *replkv.Config) { cfg.MaxInFlightBytes = 12 << 20 })
@@ -112,7 +112,7 @@ func TestOthersPassSlowWriters(t *testing.T) {
 			waiting.Go(func() {
 				err := set(brief, slow)
 				if !errors.Is(err, context.DeadlineExceeded) || kv.OutcomeOf(err) != kv.OutcomeNotDone || !strings.Contains(err.Error(), "waited for memory") {
-					t.Errorf("a Set without room has returned %v", err)
+					t.Errorf("a Set without space has returned %v", err)
 				}
 			})
 		}
@@ -136,7 +136,7 @@ func TestSilentWritersLoseOnlyTheirTurn(t *testing.T) {
 		c := s.client(len(megabyte))
 		must(t, set(ctx, c))
 		var silent []replkvv1.KVClient
-		for range 3 { // each counts as the largest message, so two fill the room
+		for range 3 { // each counts as the largest message, so two fill the space
 			plain, _, err := s.announce(1 << 60)
 			must(t, err)
 			silent = append(silent, plain)

@@ -161,7 +161,7 @@ func (k *contract) served(db *replkv.DB) [16]byte {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	switch i := slices.Index(k.histories, s.Lineage); {
-	case s.Lineage == [16]byte{}: // the founders have yet to name their history
+	case s.Lineage == [16]byte{}: // the initial members have yet to name their history
 	case i < 0 && (len(k.histories) == 0 || k.mayRestore):
 		if k.histories = append(k.histories, s.Lineage); len(k.histories) > 1 {
 			k.r.count(countRestored)

@@ -16,7 +16,7 @@ import (
 // This file has the operator's deeds. One that destroys data waits until the cluster has recovered
 // from the last one, as with a disruption budget. Faults that pass may come at any time.
 
-// victim returns a running replica of the present founding.
+// victim returns a running replica of the present bootstrap.
 func (o *operator) victim() (i int, ok bool) {
 	up := slices.DeleteFunc(o.c.Up(), o.lineage.isForeign)
 	if len(up) == 0 {
@@ -144,7 +144,7 @@ func (o *operator) deploy() int {
 	return i
 }
 
-// destroy deletes a replica that is down. The name may stand for it a little longer.
+// destroy deletes a replica that is down. The name may resolve to it a little longer.
 func (o *operator) destroy(i int) {
 	m := o.c.At(i)
 	m.Out = true
@@ -214,7 +214,7 @@ func (o *operator) kill() string {
 	return fmt.Sprintf("kills %s, and starts %s", o.c.At(i).ID, o.c.At(o.deploy()).ID)
 }
 
-// loseInitialMember destroys one replica during the founding, whatever the others have come to.
+// loseInitialMember destroys one replica during the bootstrap, whatever the others have come to.
 func (o *operator) loseInitialMember() string {
 	i, ok := o.victim()
 	if !ok || o.lostInitialMember {
@@ -254,7 +254,7 @@ func (o *operator) earlierDisk() string {
 	return o.c.At(i).ID + " has started with an earlier disk"
 }
 
-// foreignDisk starts a replica with its disk from the first founding, until somebody notices and
+// foreignDisk starts a replica with its disk from the first bootstrap, until somebody notices and
 // empties it.
 func (o *operator) foreignDisk() string {
 	i, ok := o.dispensable()
@@ -272,8 +272,8 @@ func (o *operator) foreignDisk() string {
 		if m.Out {
 			return
 		}
-		if _, err := m.DB().Get(context.Background(), "of the first founding", replkv.Local()); err != nil {
-			o.r.fail("%s has lost the data of the first founding: %v", m.ID, err)
+		if _, err := m.DB().Get(context.Background(), "of the first bootstrap", replkv.Local()); err != nil {
+			o.r.fail("%s has lost the data of the first bootstrap: %v", m.ID, err)
 		}
 		o.note("empties %s", m.ID)
 		o.c.Crash(i)
@@ -281,5 +281,5 @@ func (o *operator) foreignDisk() string {
 		o.start(i)
 		o.lineage.setForeign(i, false)
 	})
-	return m.ID + " starts with a disk of the first founding"
+	return m.ID + " starts with a disk of the first bootstrap"
 }

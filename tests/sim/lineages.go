@@ -94,7 +94,7 @@ func (l *lineages) setForeign(i int, foreign bool) {
 	l.foreign[i] = foreign
 }
 
-// isForeign reports whether a replica has a disk of an earlier founding.
+// isForeign reports whether a replica has a disk of an earlier bootstrap.
 func (l *lineages) isForeign(i int) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

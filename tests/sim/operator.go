@@ -35,13 +35,13 @@ type operator struct {
 	replaceAfter time.Duration
 	list         string // Config.Peers; "" if the replicas join a name
 
-	alone             bool // the next replica that starts founds a cluster by itself
-	lostInitialMember bool // in the present founding
+	alone             bool // the next replica that starts bootstraps a cluster by itself
+	lostInitialMember bool // in the present bootstrap
 	pending           []undo
 	faults            int               // that have not been undone
 	earlier           map[int]*disk.Mem // a disk from an earlier start of each replica
 	rolledBack        []int             // the replicas that have started with such a disk, until the others accept them
-	foreign           map[int]*disk.Mem // the disks of an earlier founding
+	foreign           map[int]*disk.Mem // the disks of an earlier bootstrap
 
 	mu      sync.Mutex // protects the field below
 	serving []int      // the replicas that clients call
@@ -169,14 +169,14 @@ func (o *operator) found() error {
 // bootstrapAgain writes to the cluster, destroys it, and keeps its disks.
 func (o *operator) bootstrapAgain() error {
 	for _, i := range o.c.Up() {
-		if _, err := o.c.DB(i).Set(context.Background(), "of the first founding", nil); err != nil {
+		if _, err := o.c.DB(i).Set(context.Background(), "of the first bootstrap", nil); err != nil {
 			return err
 		}
 	}
 	if err := o.c.Ready(); err != nil {
 		return err
 	}
-	o.note("founds the cluster again")
+	o.note("bootstraps the cluster again")
 	for _, i := range o.c.Up() {
 		m := o.c.At(i)
 		if err := m.DB().Close(); err != nil {
@@ -274,7 +274,7 @@ func (o *operator) wait(d time.Duration) {
 	}
 }
 
-// supervise restarts a founder that has given up. No other replica may stop.
+// supervise restarts an initial member that has given up. No other replica may stop.
 func (o *operator) supervise() {
 	for _, i := range o.c.Up() {
 		db := o.c.DB(i)

@@ -172,7 +172,7 @@ func (o *orchestrator) upheaval() error {
 		dead = dead[min(len(dead), podVoters/2):]
 	}
 	for _, p := range dead {
-		o.remove(p) // founders would wait for its address
+		o.remove(p) // initial members would wait for its address
 	}
 	if err := o.judge.recordWrites(); err != nil {
 		return err
@@ -246,7 +246,7 @@ func (o *orchestrator) act() {
 	o.route(o.pods)
 }
 
-// refreshName makes the name stand for each pod that has an address, even if it is terminating or
+// refreshName makes the name resolve to each pod that has an address, even if it is terminating or
 // its node is dead.
 func (o *orchestrator) refreshName() {
 	if time.Since(o.refreshed) < o.cacheFor {

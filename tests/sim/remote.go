@@ -21,7 +21,7 @@ type remotes struct {
 	clients []*remote.Client
 }
 
-// maxServers is the number of members whose addresses the clients know. It leaves room for members
+// maxServers is the number of members whose addresses the clients know. It leaves space for members
 // that join later.
 const maxServers = 12
 

@@ -30,7 +30,7 @@ type rollout struct {
 	calls    sync.WaitGroup
 }
 
-// startsOld reports whether member i starts with the old release. All founders do at first, and
+// startsOld reports whether member i starts with the old release. All initial members do at first, and
 // half of the members that join.
 func (o *rollout) startsOld(i int) bool {
 	if !o.n.r.plan.rollout || o.finished {

@@ -53,7 +53,7 @@ func (s stalled) status() int {
 	return res.StatusCode
 }
 
-// These are the limits of a member in 128 MiB, which has room for four values of this size.
+// These are the limits of a member in 128 MiB, which has space for four values of this size.
 const budget, maxWaiting, maxConnections, largeBytes = 64 << 20, 96, 256, 1_000_000
 
 var (
@@ -167,7 +167,7 @@ func TestSlowClientsKeepTheirRoom(t *testing.T) {
 	})
 }
 
-// Each size is busy in turn, with more slow uploads than its room holds.
+// Each size is busy in turn, with more slow uploads than its space holds.
 func TestMediumAndLargeValuesDoNotWaitForEachOther(t *testing.T) {
 	sweep.Heavy(t)
 	for busy, other := range map[int]int{250_000: largeBytes, largeBytes: 250_000} {
@@ -191,7 +191,7 @@ func TestMediumAndLargeValuesDoNotWaitForEachOther(t *testing.T) {
 	}
 }
 
-// Whatever has ended a request, its room comes back.
+// Whatever has ended a request, its space comes back.
 func TestRoomComesBack(t *testing.T) {
 	sweep.Heavy(t)
 	withSmallPort(t, 1000, func(c *caller) {

@@ -45,7 +45,7 @@ var ofBackups = []mutant{
 		by:   trial{pkg: "tests/cluster", run: "^TestLagComesFromListingsAndSurvivesRestart$", why: `want degraded|after a restart`},
 	},
 	{
-		name: "founders restore beside a living cluster",
+		name: "initial members restore beside a living cluster",
 		file: "internal/upkeep/archiver/liveness.go",
 		old:  "s.known[name], err = true, errClusterAlive",
 		new:  "s.known[name] = true",

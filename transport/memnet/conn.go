@@ -254,7 +254,7 @@ func (c *conn) write(b []byte) (n int, err error) {
 	}
 }
 
-// tryWrite queues as much of b as there is room for. If delay is positive, the caller should try
+// tryWrite queues as much of b as there is space for. If delay is positive, the caller should try
 // again after that time.
 //
 // If the other end has closed, writes do not fail until all data sent to this end has arrived. TCP

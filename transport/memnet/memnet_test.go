@@ -211,7 +211,7 @@ func TestBrokenPipeFollowsData(t *testing.T) {
 			t.Fatalf("wrote %d, %v before the close had arrived", n, err)
 		}
 		began := time.Now()
-		if _, err := c.Write(full); !errors.Is(err, syscall.EPIPE) { // blocks until there is room
+		if _, err := c.Write(full); !errors.Is(err, syscall.EPIPE) { // blocks until there is space
 			t.Fatal(err)
 		}
 		if d := time.Since(began); d != time.Second {

@@ -46,13 +46,13 @@ func parseCluster(list, token string) (out []member, err error) {
 		if err := roster.CheckSize(m.urls.Texts()...); err != nil {
 			return nil, fmt.Errorf("--initial-cluster: the URLs of %q: %w", m.name, err)
 		}
-		slices.SortFunc(m.urls, func(a, b endpoint.URL) int { return strings.Compare(a.Text, b.Text) }) // all founders must choose the same address
+		slices.SortFunc(m.urls, func(a, b endpoint.URL) int { return strings.Compare(a.Text, b.Text) }) // all initial members must choose the same address
 		out[i].Member = replkv.Member{ID: roster.ID(m.urls, token), Addr: m.urls[0].Addr()}
 	}
 	return out, nil
 }
 
-// members returns the cluster that an empty directory founds or joins. The first member is this
+// members returns the cluster that an empty directory bootstraps or joins. The first member is this
 // one.
 func (o *options) members() ([]member, error) {
 	list, source, err := o.initialCluster()
@@ -79,7 +79,7 @@ func (o *options) members() ([]member, error) {
 func (o *options) initialCluster() (list, source string, err error) {
 	switch given := o.cluster != "" && (o.cluster != "default="+defaultPeerURL || o.name == "default"); { // like etcd, replace its default value
 	case len(o.discovery) > 0:
-		return "", "", fmt.Errorf("--%s is not supported, and without it this member would found a cluster of its own: use --initial-cluster or --discovery-srv", o.discovery[0])
+		return "", "", fmt.Errorf("--%s is not supported, and without it this member would bootstrap a cluster of its own: use --initial-cluster or --discovery-srv", o.discovery[0])
 	case given && o.srvDomain != "":
 		return "", "", fmt.Errorf("set either --initial-cluster or --discovery-srv, not both")
 	case given:

@@ -37,7 +37,7 @@ var sections = map[string]map[string]string{
 }
 
 // flagOfKey returns the flag for a key at the top of the file, or "". As in etcd, the settings of a
-// section count only there. Those of discovery count anywhere, because a member would found a
+// section count only there. Those of discovery count anywhere, because a member would bootstrap a
 // cluster without them.
 func flagOfKey(key string) string {
 	if slices.Contains(discoveryFlags, key) {

@@ -34,7 +34,7 @@ func (o *options) identify(ctx context.Context, known *roster.Roster, log *slog.
 	return o.restart(ctx, known, owner, log)
 }
 
-// firstStart configures a member that founds or joins a cluster. owner is set if an earlier attempt
+// firstStart configures a member that bootstraps or joins a cluster. owner is set if an earlier attempt
 // has created the directory.
 func (o *options) firstStart(ctx context.Context, known *roster.Roster, owner *datadir.Owner, log *slog.Logger) (cfg replkv.Config, err error) {
 	members, err := o.members()

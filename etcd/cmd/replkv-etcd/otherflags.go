@@ -38,7 +38,7 @@ var (
 )
 
 // discoveryFlags choose the cluster through a discovery service. They stop the start of an empty
-// directory, which would otherwise found a cluster of its own.
+// directory, which would otherwise bootstrap a cluster of its own.
 var discoveryFlags = []string{"discovery", "discovery-endpoints", "discovery-token"}
 
 // onceExperimental are the flags whose names begin with experimental- in etcd 3.5.

@@ -94,7 +94,7 @@ func Load(cfg Config) (*Roster, error) {
 
 func (r *Roster) path() string { return filepath.Join(r.cfg.Dir, FileName) }
 
-// ID returns the ID that etcd gives to a founding member.
+// ID returns the ID that etcd gives to an initial member.
 func ID(urls endpoint.List, token string) string {
 	var sum [sha1.Size]byte
 	fips140.WithoutEnforcement(func() { // the ID is only a name, and protects nothing

@@ -7,7 +7,7 @@ import "maps"
 // has ever had. One large operation would otherwise slow down all later ones.
 
 const (
-	// small is the size up to which the unused room costs less than a new allocation.
+	// small is the size up to which the unused space costs less than a new allocation.
 	small = 64
 	// slack is how many times larger than its contents a map or slice may be. Copying the contents
 	// therefore costs a fraction of what the removals before it did.

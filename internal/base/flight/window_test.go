@@ -15,7 +15,7 @@ func fly(w *Window, bytes int, network, work time.Duration) {
 	w.End(f, network)
 }
 
-// fill begins as many flights as there is room for.
+// fill begins as many flights as there is space for.
 func fill(w *Window, bytes int) (all []Flight) {
 	for w.CanSend() {
 		all = append(all, w.Begin(bytes))

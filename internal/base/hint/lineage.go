@@ -29,7 +29,7 @@ func WithLineages(ctx context.Context, t *Lineages) context.Context {
 	return context.WithValue(ctx, lineagesKey{}, t)
 }
 
-// LineagesOf returns the Tracker of ctx, or nil.
+// LineagesOf returns the Lineages of ctx, or nil.
 func LineagesOf(ctx context.Context) *Lineages {
 	t, _ := ctx.Value(lineagesKey{}).(*Lineages)
 	return t

@@ -2,9 +2,9 @@ package hint
 
 import "context"
 
-// Slot limits the values that have been read for clients, but have no room yet. Their size is known
+// Slot limits the values that have been read for clients, but have no space yet. Their size is known
 // only once they are in memory. So a read that may find a large value first takes a slot, and the
-// service releases that once it has found room for the value, or has dropped it.
+// service releases that once it has found space for the value, or has dropped it.
 //
 // A Slot is the context of one call, and only that call's goroutine may use its methods.
 type Slot struct {

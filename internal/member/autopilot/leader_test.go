@@ -138,7 +138,7 @@ func TestHolds(t *testing.T) {
 		"a b c n:spare":                    "cannot take a vote yet: why",
 		"a b n:spare,ready":                "2 of 3",
 		"a b c:failing n:spare,ready":      "c does not answer",
-		"a b c:full n:spare,ready":         "c has no room",
+		"a b c:full n:spare,ready":         "c has no space",
 		"a b:stopping c n:spare,ready":     "b is stopping",
 	} {
 		if got := WhyNotReady(tableOf(text), 3, "n"); !strings.Contains(got, want) || (got == "") != (want == "") {

@@ -17,7 +17,7 @@ func TestBelongs(t *testing.T) {
 		theirs  []ResolvedName
 		belongs bool
 	}{
-		"the name stands for it":       {[]string{"app:1"}, true, ResolvedName{HasNewcomer: true}, nil, true},
+		"the name resolves to it":      {[]string{"app:1"}, true, ResolvedName{HasNewcomer: true}, nil, true},
 		"one short name, two meanings": {[]string{"app:1"}, true, all, []ResolvedName{all}, false},
 		"not listed by either":         {[]string{"app:1"}, false, all, []ResolvedName{all}, false},
 		"a stale record":               {[]string{"staging:1"}, true, all, []ResolvedName{{HasNewcomer: true, Members: []string{"c", "s"}}}, false},

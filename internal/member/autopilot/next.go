@@ -191,7 +191,7 @@ func (r *decisionRound) discoverByName() Step {
 	case slices.ContainsFunc(f.voters, func(m kv.Member) bool { return m.ID == r.ID }):
 		return Step{Action: Bootstrap, Voters: f.voters}
 	case f.voters != nil:
-		return waitFor("%s are founding the cluster", peerlist.Format(f.voters...))
+		return waitFor("%s are bootstrapping the cluster", peerlist.Format(f.voters...))
 	case unpromised && (r.Lineage == [16]byte{} || waited > r.timeout(timeouts.KeepPromise)):
 		r.notes.promisedWith, r.notes.agreedSince = f.participants, (time.Time{})
 		if f.ignoresUnreachable {
@@ -201,7 +201,7 @@ func (r *decisionRound) discoverByName() Step {
 		}
 		return Step{Action: Promise, Lineage: f.proposal}
 	}
-	return waitFor("a new cluster is founded once all replicas of %s answer that they are empty: %s", strings.Join(r.Join, ", "), f.waitReason)
+	return waitFor("a new cluster is bootstrapped once all replicas of %s answer that they are empty: %s", strings.Join(r.Join, ", "), f.waitReason)
 }
 
 // discoverByList returns the step of an empty member that has a static list of peers. It joins
@@ -237,7 +237,7 @@ func (r *decisionRound) discoverByList() Step {
 		if slices.ContainsFunc(others, r.hasOtherToken) {
 			return waitFor("%w: %s", kv.ErrWrongCluster, why)
 		}
-		return waitFor("a new cluster is founded once every listed member answers that it is empty: %s", why)
+		return waitFor("a new cluster is bootstrapped once every listed member answers that it is empty: %s", why)
 	}
 	return Step{Action: Bootstrap, Voters: r.List}
 }
@@ -266,7 +266,7 @@ func (r *decisionRound) archiveListingDue() bool {
 
 // restoreStep returns a step if the archive keeps the member from bootstrapping an empty cluster:
 // the archive cannot be listed, it has data that the member does not restore, or the initial member
-// with the lowest ID must first decide whether to restore. founders are the initial members sorted
+// with the lowest ID must first decide whether to restore. initial members are the initial members sorted
 // by ID, or nil if they are not ready. begun is true if the first of them has already bootstrapped
 // the cluster.
 func (r *decisionRound) restoreStep(initialMembers []kv.Member, begun bool) (_ Step, ok bool) {
@@ -324,7 +324,7 @@ func (r *decisionRound) memberStep(state MemberState) Step {
 	}
 	switch {
 	case (inquires || r.Unconfirmed != "") && r.bootstrapAbandoned():
-		return Step{Action: Abandon, Why: errors.New("the other founders of this cluster are gone, and it never had data: start this member again")}
+		return Step{Action: Abandon, Why: errors.New("the other initial members of this cluster are gone, and it never had data: start this member again")}
 	case r.joinedDeadCluster():
 		return Step{Action: Abandon, Why: errors.New("the cluster was gone before this member received anything: start it again, so that the replicas restore from the archive")}
 	case inquires:
@@ -355,7 +355,7 @@ func (r *decisionRound) steadyStateStep() Step {
 	}
 	r.notes.scannedAt = r.Now
 	for _, p := range filterPeers(r.answers.Peers, r.hasOtherHistory) {
-		return Step{Action: ReportOthers, Why: fmt.Errorf("%s at %s has the data of another founding, with another lineage; stop the replicas of the wrong one, and empty their directories", p.ID, p.At)}
+		return Step{Action: ReportOthers, Why: fmt.Errorf("%s at %s has the data of another bootstrap, with another lineage; stop the replicas of the wrong one, and empty their directories", p.ID, p.At)}
 	}
 	return Step{Action: ReportOthers}
 }

@@ -133,11 +133,11 @@ func checkSteps(t *testing.T, search DiscoveryMode, choice []int, w world, seen 
 		wrong := ""
 		switch {
 		case bootstraps && (state >= Joining || len(withData) > 0):
-			wrong = "it founds beside a cluster"
+			wrong = "it bootstraps beside a cluster"
 		case step.Action == Bootstrap && search == ByList && len(w.peers) < n-1:
-			wrong = "it founds without a listed member"
+			wrong = "it bootstraps without a listed member"
 		case step.Action == Bootstrap && search == ByName && m.Lineage == [16]byte{}:
-			wrong = "it founds without a promise"
+			wrong = "it bootstraps without a promise"
 		case step.Action == Join && state >= Joining:
 			wrong = "it joins twice"
 		case step.Action == Abandon && !m.AtMostFirstEntry:
@@ -145,7 +145,7 @@ func checkSteps(t *testing.T, search DiscoveryMode, choice []int, w world, seen 
 		case step.Action == Rejoin && !m.AtMostFirstEntry && m.Lineage == [16]byte{}:
 			wrong = "it brings back data that proves no history"
 		case step.Action == Confirm && (m.HasData || state != Joining || 1+fresh <= n/2):
-			wrong = "it may vote without a majority of fresh founders"
+			wrong = "it may vote without a majority of fresh initial members"
 		case step.Action == Trust && state == Suspect && !w.inquiry.AcceptedByLeader:
 			wrong = "it may vote again, although nobody has accepted it"
 		case step.Action == Leave && (round == 0 || w.inquiry.AcceptedByLeader || len(w.inquiry.Rejections) == 0):
@@ -248,7 +248,7 @@ func TestOneFounding(t *testing.T) {
 			}
 		}
 		if able > 1 || able == 0 && seed%4 == 0 {
-			t.Fatalf("seed %d: %d replicas have founded %d clusters with a majority", seed, n, able)
+			t.Fatalf("seed %d: %d replicas have bootstrapped %d clusters with a majority", seed, n, able)
 		}
 	}
 }

@@ -70,7 +70,7 @@ func (r *decisionRound) handleRejection(longLeaderless bool) Step {
 	case v == withholdVote || !repeated:
 		return Step{Action: Abstain, Why: by.Err}
 	case v == stopMistakenCluster:
-		return Step{Action: Stop, Why: fmt.Errorf("this cluster was founded empty without %s, which has the data of an earlier one; nothing was deleted: %w", by.By, by.Err)}
+		return Step{Action: Stop, Why: fmt.Errorf("this cluster was bootstrapped empty without %s, which has the data of an earlier one; nothing was deleted: %w", by.By, by.Err)}
 	}
 	return Step{Action: Leave, Why: by.Err}
 }

@@ -91,7 +91,7 @@ func UnavailableVoter(t Table) string {
 			return "the voter " + r.ID + " does not answer"
 		}
 		if r.DiskFull {
-			return "the voter " + r.ID + " has no room for entries"
+			return "the voter " + r.ID + " has no space for entries"
 		}
 	}
 	return ""

@@ -35,7 +35,7 @@ func (t Table) LosesQuorum() bool {
 	return len(voters.filter(Row.stays)) <= len(voters)/2
 }
 
-// NextToYield returns the next change that leaves all votes to members that stay, or zero if there
+// NextToYield returns the next change that makes the members that stay the only voters, or zero if there
 // is none. As in NextChange, a leader that is to be demoted first transfers its leadership, so only
 // a leader that stays ever reduces the number of voters.
 func NextToYield(t Table) Change {

@@ -6,7 +6,7 @@
 // decide, and firstcheck.go what a new replica must compare. Everything here is a pure function.
 //
 // Invariant: no condition keeps a member from voting, because an unfit member may have the only
-// complete log. None keeps it from appending either, as long as its disk has room.
+// complete log. None keeps it from appending either, as long as its disk has space.
 package condition
 
 import "fmt"
@@ -20,7 +20,7 @@ const (
 	// Flawed means damage that does not affect the state: in log entries that it contains already,
 	// or damage from before this start that no scrub has confirmed yet.
 	Flawed
-	// DiskFull means that the disk has too little room for the state to grow.
+	// DiskFull means that the disk has too little space for the state to grow.
 	DiskFull
 	// Damaged means that a file of the state is damaged. Reads that need it fail, and all others
 	// are right.

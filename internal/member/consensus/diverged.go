@@ -31,7 +31,7 @@ func (n *Node) diverged(format string, args ...any) error {
 func (n *Node) Diverged(evidence error) error { return n.diverged("%v", evidence) }
 
 // CheckAppend returns an error, and stops the member, if an append contradicts a committed entry.
-// It also returns an error if the member has no room for the append. It may shorten req; see
+// It also returns an error if the member has no space for the append. It may shorten req; see
 // skipTrimmed.
 func (n *Node) CheckAppend(ctx context.Context, req *raft.AppendEntriesRequest) error {
 	if err := n.spaceForAppend(req); err != nil {

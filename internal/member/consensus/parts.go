@@ -51,7 +51,7 @@ type Dir interface {
 	// RecordDiverged records that the leader lacks committed entries, and returns the error to stop
 	// with. It may wait for the disk.
 	RecordDiverged(evidence string) error
-	// FirstRevision returns the revision at which a founded state goes on.
+	// FirstRevision returns the revision at which a bootstrapped state goes on.
 	FirstRevision(bootstrapped store.State, now time.Time) kv.Revision
 	// CountsDowntime reports whether CountDowntime has been called for the directory, in any run.
 	CountsDowntime() bool
@@ -68,7 +68,7 @@ type Machine interface {
 	Sending(to string, req *raft.InstallSnapshotRequest, data io.Reader) (ended func(error), err error)
 }
 
-// A Voter decides whether this member takes part in elections. *membership.Group implements it.
+// A Voter decides whether this member takes part in elections. *membership.Manager implements it.
 type Voter interface {
 	// MayVote returns an error while this member must not vote or start an election.
 	MayVote() error

@@ -16,7 +16,7 @@ import (
 // are the batches with a session, whether they come from this member, from a remote client, or from
 // a non-voter.
 type seal struct {
-	check  func() error // see Config.CheckWrite
+	check  func() error // see Voter.CheckMajority
 	closed atomic.Bool
 	writes atomic.Int64 // that have passed the seal, and have no answer yet
 }

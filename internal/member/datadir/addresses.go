@@ -14,8 +14,8 @@ import (
 // with Dir.BootstrapPromised, because earlier releases would leave any other file behind when they
 // empty a directory, and then refuse that directory.
 
-// SaveAddresses stores the addresses of members. Open needs the founders until the identity has
-// recorded the founding, so the directory must not be founding a cluster.
+// SaveAddresses stores the addresses of members. Open needs the initial members until the identity has
+// recorded the bootstrap, so the directory must not be bootstrapping a cluster.
 func (d *Dir) SaveAddresses(members []kv.Member) error {
 	return disk.WriteFile(d.cfg.FS, d.cfg.path(initialMembersName), raft.EncodeConfiguration(firstConfiguration(members)))
 }

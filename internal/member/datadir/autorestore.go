@@ -8,7 +8,7 @@ import (
 	"github.com/replkv/replkv/store"
 )
 
-// This file lets a running member with an empty directory found a cluster with a state from an
+// This file lets a running member with an empty directory bootstrap a cluster with a state from an
 // archive.
 
 // Prepare is like Receive, but build creates the state.
@@ -40,7 +40,7 @@ func (d *Dir) BootstrapRestored(self kv.Member, fresh *store.Store, install func
 	}
 	since := fresh.State().Index
 	err := d.Identity.change(func(r *record) {
-		if r.lineage == [16]byte{} { // founders from a name have promised themselves to one
+		if r.lineage == [16]byte{} { // initial members from a name have promised themselves to one
 			rand.Read(r.lineage[:])
 		}
 		r.cluster = clusterHash("replkv revived cluster id v1", d.cfg.Token, []kv.Member{self}, string(r.lineage[:]))

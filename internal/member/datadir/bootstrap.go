@@ -232,7 +232,7 @@ func (c *Config) make(f fill) (info store.StreamInfo, err error) {
 
 // bootstrapState makes s the state of a new cluster.
 //
-// A founding below format 4 has a fixed revision, which a second restore of the same data would
+// A bootstrap below format 4 has a fixed revision, which a second restore of the same data would
 // repeat. So such a state is raised first. Later formats rise through the log instead, because
 // archives replay their foundings.
 func (c *Config) bootstrapState(s *store.Store, members []kv.Member) error {

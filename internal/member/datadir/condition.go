@@ -58,7 +58,7 @@ func (d *Dir) Checkpoint() (*store.Checkpoint, error) {
 	return d.State.Checkpoint()
 }
 
-// SetDiskFull records why the disk has too little room, or nil if it has enough.
+// SetDiskFull records why the disk has too little space, or nil if it has enough.
 func (d *Dir) SetDiskFull(why error) { d.diskFull.Store(&why) }
 
 // EarlierDamage returns an error if damage was found before this start, until a scrub has verified

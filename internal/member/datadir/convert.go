@@ -268,11 +268,11 @@ func dropFirstEntry(s *store.Store, l raft.LogStore, committed uint64) error {
 	if err != nil {
 		return err
 	}
-	// The entry is committed, because all founders have written the same one.
+	// The entry is committed, because all initial members have written the same one.
 	if _, err := s.Apply([]store.Entry{e}); err != nil {
 		return err
 	}
-	// A founder that starts late has its own copy of the first entry. raft would send it the other
+	// An initial member that starts late has its own copy of the first entry. raft would send it the other
 	// entries if the state ended exactly there. The second entry is the no-op of the first leader.
 	var second raft.Log
 	if committed >= 2 && l.GetLog(2, &second) == nil && second.Type == raft.LogNoop {

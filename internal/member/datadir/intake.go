@@ -34,7 +34,7 @@ type offer struct {
 type intake struct {
 	refused  atomic.Pointer[offer] // the latest offer, unless it was accepted
 	fetched  atomic.Bool           // a peer's state has arrived, and waits for the log to reach it
-	unfitted atomic.Bool           // the disk had no room for the latest state from a peer
+	unfitted atomic.Bool           // the disk had no space for the latest state from a peer
 	shortage atomic.Pointer[Shortage]
 }
 

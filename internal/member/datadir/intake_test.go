@@ -25,7 +25,7 @@ func TestLacks(t *testing.T) {
 		"outvoted":                {room(127*mib, 32), condition.Outvoted, false, offer{}, disk.Bytes},
 		"inodes":                  {room(129*mib, 31), condition.Unusable, false, offer{}, disk.Inodes},
 		"needs no repair":         {room(0, 0), condition.DiskFull, false, offer{bytes: mib}, ""},
-		"unknown room":            {Space{}, condition.Unusable, false, offer{bytes: mib}, ""},
+		"unknown space":           {Space{}, condition.Unusable, false, offer{bytes: mib}, ""},
 		"a fetched state waits":   {room(17*mib, 16), condition.Unusable, true, offer{bytes: mib}, ""},
 		"the margin stays":        {room(16*mib, 16), condition.Unusable, true, offer{bytes: mib}, disk.Bytes},
 		"damaged":                 {room(17*mib, 16), condition.Damaged, false, offer{bytes: mib}, ""},

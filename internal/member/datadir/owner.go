@@ -13,7 +13,7 @@ type Owner struct {
 	ID        string
 	Cluster   [16]byte // zero until the member has joined
 	TokenHash [16]byte
-	// Begun is true once the member has founded or joined its cluster. Config.First no longer
+	// Begun is true once the member has bootstrapped or joined its cluster. Config.First no longer
 	// matters then.
 	Begun bool
 	// Abandoned is true if the next Open or restore empties the directory. See Dir.Abandon and

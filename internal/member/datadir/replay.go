@@ -12,7 +12,7 @@ import (
 // replayBytes is how much of the log is applied at a time.
 const replayBytes = 4 << 20
 
-// BootstrapEntry is the type of an entry that stands for store.Store.Found. Its data is the first
+// BootstrapEntry is the type of an entry that stands for store.Store.Bootstrap. Its data is the first
 // configuration. Only archives have such entries, and the number is part of their format.
 const BootstrapEntry raft.LogType = 240
 

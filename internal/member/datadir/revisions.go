@@ -16,12 +16,12 @@ import (
 // faster than any cluster writes.
 //
 // The leader chooses, because the members may have been restored at different times. Only local
-// reads are served before its first command. They see the revision of the founding, which that
+// reads are served before its first command. They see the revision of the bootstrap, which that
 // command compacts.
 
 const (
 	// revisionsPerMilli is three times the best measured rate of writes. JSON numbers are exact
-	// only up to 2^53, which leaves room for 1,000 restores in a row of data that is a year old
+	// only up to 2^53, which leaves space for 1,000 restores in a row of data that is a year old
 	// each time.
 	revisionsPerMilli = 250
 	// clockSkew is how far the clock of a restored cluster may be behind that of the old one.
@@ -45,7 +45,7 @@ func (r Reach) At(t time.Time) Reach {
 	return Reach{min(r.Revision, command.MaxFirstRevision) + kv.Revision(age*revisionsPerMilli), t.UnixMilli()}
 }
 
-// Bootstrapped returns the Reach of a cluster that is founded with the data at r.
+// Bootstrapped returns the Reach of a cluster that is bootstrapped with the data at r.
 func (r Reach) Bootstrapped() Reach {
 	return Reach{min(r.Revision, command.MaxFirstRevision) + command.BootstrapGap, r.Millis}
 }
@@ -55,7 +55,7 @@ func ReachOf(st store.State) Reach {
 	return Reach{st.Revision, int64(min(cmp.Or(st.Clock.Proposed, st.TimeMillis, undated), 1<<62))}
 }
 
-// FirstRevision returns the revision at which a founded state goes on, if its first command is
+// FirstRevision returns the revision at which a bootstrapped state goes on, if its first command is
 // proposed now.
 func (d *Dir) FirstRevision(bootstrapped store.State, now time.Time) kv.Revision {
 	first := ReachOf(bootstrapped).At(now).Revision

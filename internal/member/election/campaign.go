@@ -74,7 +74,7 @@ func (t Timing) Usual() Timers {
 
 // Silence returns the time without a heartbeat after which a follower may give up its leader.
 func (t Timing) Silence() time.Duration {
-	if t.LeaderGone { // raft's own election would disturb the one for the vacancy
+	if t.LeaderGone { // raft's own election would disturb the one for the fast failover
 		return t.Usual().Heartbeat + busy.VoteTrips*t.Allowance
 	}
 	return t.Usual().Heartbeat + t.Allowance/2 // a heartbeat travels only one way
@@ -111,7 +111,7 @@ func (t Timing) Timers(m Member, current Timers) Timers {
 }
 
 // Start returns how long the only voter waits after its start. If its log has at most the first
-// configuration, it may be a founding member that has lost its disk, so it gives the cluster's
+// configuration, it may be an initial member that has lost its disk, so it gives the cluster's
 // leader time to reach it.
 func (t Timing) Start(lastIndex uint64) time.Duration {
 	switch {

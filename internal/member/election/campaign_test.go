@@ -66,10 +66,10 @@ func TestWaits(t *testing.T) {
 		"a single store":                   {defaults(Timing{Alone: true}).Start(1), 0},
 		"a sole voter":                     {defaults(Timing{}).Start(2), 50 * ms},
 		"it may have lost its disk":        {defaults(Timing{}).Start(1), s},
-		"the first for a vacancy":          {delay(Timing{}, among("a", false)), 0},
+		"the first for a fast failover":    {delay(Timing{}, among("a", false)), 0},
 		"a report is missing":              {delay(Timing{}, among("a", true)), 60 * ms},
 		"a report is of the previous term": {delay(Timing{}, late), 60 * ms},
-		"the second for a vacancy":         {delay(Timing{Sync: 2 * ms}, among("c", false)), 155 * ms},
+		"the second for a fast failover":   {delay(Timing{Sync: 2 * ms}, among("c", false)), 155 * ms},
 		"an election with slow disks":      {defaults(Timing{Sync: 30 * ms}).RankAgain(), 825 * ms},
 	} {
 		if test.got != test.want {

@@ -21,11 +21,11 @@ type Reports struct {
 // step returns how long a candidate needs to reach all voters.
 func (t Timing) step() time.Duration { return t.allow(timeouts.NextCandidate) + voteSyncs*t.Sync }
 
-// RankAgain returns how long an election for a vacancy may take before the member regards it as
+// RankAgain returns how long an election for a fast failover may take before the member regards it as
 // lost.
 func (t Timing) RankAgain() time.Duration { return 3 * t.step() }
 
-// Delay reports whether the member campaigns for a vacancy, and how long it lets others go first
+// Delay reports whether the member campaigns for a fast failover, and how long it lets others go first
 // after a majority has agreed. chance is a random number from 0 up to 1.
 func (t Timing) Delay(v Reports, chance float64) (pause time.Duration, campaigns bool) {
 	rank, ok := v.rank()
@@ -46,7 +46,7 @@ func compareLogs(a, b transport.FailoverReport) int {
 	return cmp.Or(cmp.Compare(a.LogTerm, b.LogTerm), cmp.Compare(a.LogIndex, b.LogIndex))
 }
 
-// precedes is the order of the candidates for a vacancy: the longest log, then the most willing
+// precedes is the order of the candidates for a fast failover: the longest log, then the most willing
 // member, then the lowest ID.
 func precedes(a, b transport.FailoverReport) bool {
 	return cmp.Or(compareLogs(a, b), cmp.Compare(a.Will, b.Will), cmp.Compare(b.ID, a.ID)) > 0

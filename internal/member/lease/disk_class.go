@@ -23,7 +23,7 @@ type class struct {
 	inserted leasetable.Deadline
 
 	notBefore uint64 // no round begins before then
-	refusals  int    // rounds in a row that have had no room for any lease, or could not read
+	refusals  int    // rounds in a row that have had no space for any lease, or could not read
 	stuck     bool   // the latest round could delete nothing, because the disk is full or the class is unreadable
 	behind    bool   // the latest round was full
 	excess    uint64 // by how much work the writers have outrun the rounds since the class fell behind
@@ -154,6 +154,6 @@ func (c *class) failed(err error) {
 	c.stuck = c.refusals > maxRefusals || errors.Is(err, kv.ErrCorrupt)
 }
 
-// maxRefusals is how many rounds in a row may wait for room that is to come soon. Callers'
+// maxRefusals is how many rounds in a row may wait for space that is to come soon. Callers'
 // deletions could overtake them for ever.
 const maxRefusals = 3

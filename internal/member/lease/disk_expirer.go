@@ -217,9 +217,9 @@ type diskRound struct {
 	head    leasetable.Deadline // the first row that was found
 	due     []leasetable.Deadline
 	work    uint64
-	refused uint64 // leases for whose deletion the disk has no room
-	soon    bool   // one of those will have room soon
-	spared  bool   // a lease is due, but its keep-alive waits for room
+	refused uint64 // leases for whose deletion the disk has no space
+	soon    bool   // one of those will have space soon
+	spared  bool   // a lease is due, but its keep-alive waits for space
 	full    bool   // more leases are due
 }
 
@@ -328,7 +328,7 @@ func (r *diskRound) take(l leasetable.Listing, x *expirer) bool {
 		if ok, soon := x.disk.reserveExpiry(l.Keys, l.KeyBytes); !ok {
 			r.refused++
 			r.soon = r.soon || soon
-			return r.refused < maxWork // a smaller lease may have room
+			return r.refused < maxWork // a smaller lease may have space
 		}
 	}
 	r.due = append(r.due, l.Deadline)

@@ -37,7 +37,7 @@ type Pacer struct {
 }
 
 // These limits on the debt are in units of work, like maxWork. The limit for small writes leaves
-// room for a large write of each member, so that a login does not wait behind a bulk load.
+// space for a large write of each member, so that a login does not wait behind a bulk load.
 const (
 	debtForLarge = maxWork
 	debtForSmall = 12 * maxWork
@@ -196,7 +196,7 @@ func (t *Turn) End() {
 	t.class.admit()
 }
 
-// admit lets all writes go for which there is room.
+// admit lets all writes go for which there is space.
 func (c *pace) admit() {
 	c.small = c.admitFrom(c.small, debtForSmall)
 	c.large = c.admitFrom(c.large, debtForLarge)

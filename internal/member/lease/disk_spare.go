@@ -10,7 +10,7 @@ import (
 // sparePeriod is longer than a member takes to repeat all of its pending keep-alives.
 const sparePeriod = 3 * timeout * maxCalls / MaxIDs
 
-// spared has the leases whose keep-alives wait for room on the disk. It forgets each after one or
+// spared has the leases whose keep-alives wait for space on the disk. It forgets each after one or
 // two periods, so it grows only with the callers that wait.
 type spared struct {
 	current, previous map[kv.LeaseID]bool

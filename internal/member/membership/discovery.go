@@ -124,7 +124,7 @@ func (s *discovery) confirm() {
 	s.mgr.standing.change(func(st *place.Standing) { st.Unconfirmed = "" })
 }
 
-// bootstrap makes this member a founder. One from a name may vote at once; see datadir.Dir.BootstrapPromised.
+// bootstrap makes this member an initial member. One from a name may vote at once; see datadir.Dir.BootstrapPromised.
 func (s *discovery) bootstrap(voters []kv.Member) (err error) {
 	mgr := s.mgr
 	if mgr.settings.Search == place.ByList {
@@ -133,10 +133,10 @@ func (s *discovery) bootstrap(voters []kv.Member) (err error) {
 		s.confirm()
 	}
 	if err != nil {
-		return fmt.Errorf("found the cluster: %w", err)
+		return fmt.Errorf("bootstrap the cluster: %w", err)
 	}
 	s.bootstrapped()
-	mgr.cfg.Logger.Info("founded a new cluster, because all listed members are empty", "members", peerlist.Format(voters...))
+	mgr.cfg.Logger.Info("bootstrapped a new cluster, because all listed members are empty", "members", peerlist.Format(voters...))
 	return nil
 }
 

@@ -253,7 +253,7 @@ func (e *environment) check(ctx context.Context, m kv.Member, how autopilot.Arri
 	for _, l := range own {
 		err = errors.Join(err, l.err)
 	}
-	refusal := fmt.Sprintf("%s does not stand for %s at %s, as %s resolves it, so %s",
+	refusal := fmt.Sprintf("%s does not resolve to %s at %s, as %s resolves it, so %s",
 		strings.Join(e.join, ", "), m.ID, m.Addr, e.id, dial.EnvironmentsDiffer)
 	if err != nil {
 		refusal += ": " + err.Error()

@@ -31,7 +31,7 @@ type fewVoters struct {
 	voters   int       // in the state
 	markedAt uint64    // changes up to this index leave the mark alone
 
-	// proof is the latest call of Revival.CheckNotReplaced, or nil. members.mu guards it.
+	// proof is the latest call of AutoRestore.CheckNotReplaced, or nil. members.mu guards it.
 	proof *proof
 }
 

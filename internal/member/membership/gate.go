@@ -142,7 +142,7 @@ func (mgr *Manager) askRows(ctx context.Context, members []kv.Member) (autopilot
 	return rows, answers
 }
 
-// Annotate adds to this member's condition what only the group knows, and hears a goodbye. to is
+// Annotate adds to this member's condition what only the manager knows, and records a goodbye. to is
 // the member that has asked.
 func (mgr *Manager) Annotate(to string, req *peerpb.CompareRequest, resp *peerpb.CompareResponse) {
 	resp.Stopping = mgr.standing.get().Stopping

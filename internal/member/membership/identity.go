@@ -71,7 +71,7 @@ func (mgr *Manager) arrival(id string, c store.Claim) (_ autopilot.ArrivalKind, 
 	}
 	if mgr.awaitsData() {
 		// An unknown ID gets the benefit of the doubt, which would let in a leader that a copy of the
-		// cluster has added. A founder may have to vote for such a peer, but a newcomer need not.
+		// cluster has added. An initial member may have to vote for such a peer, but a newcomer need not.
 		isNewcomer := mgr.Joined() && !mgr.isMember(mgr.cfg.ID)
 		if _, known := mgr.Resolve(id); known || (isNewcomer && len(mgr.peers.Addrs()) > 0) {
 			return autopilot.HasMoved, true

@@ -35,7 +35,7 @@ type Config struct {
 	ID, Addr                        string // Addr is "" for a member without a network
 	First                           []kv.Member
 	Join                            []string
-	Wait                            bool // an empty member chooses between founding First and joining it
+	Wait                            bool // an empty member chooses between bootstrapping First and joining it
 	AdmitAll                        bool // every caller that the transport accepts is an operator, so it may join
 	OwnDial                         bool // see CheckNewAddr
 	ElectionTimeout, RequestTimeout time.Duration
@@ -53,10 +53,10 @@ type Config struct {
 	Names Names
 	// FindAddr is true if Addr is only a placeholder, and the member's address is one of those from Names.
 	FindAddr bool
-	// AutoRestore is nil unless founders begin with the data in an archive.
+	// AutoRestore is nil unless initial members begin with the data in an archive.
 	AutoRestore *AutoRestore
-	// MayBootstrap returns an error if the archive has data, or cannot be read. The founders then start
-	// no empty cluster. It is nil with Revival, and without an archive.
+	// MayBootstrap returns an error if the archive has data, or cannot be read. The initial members then start
+	// no empty cluster. It is nil with AutoRestore, and without an archive.
 	MayBootstrap func(context.Context) error
 	// Unproven returns an error while a restore may have replaced this member's cluster.
 	Unproven func() error
@@ -183,7 +183,7 @@ func (mgr *Manager) introduce() {
 	})
 }
 
-// Run starts the group's goroutines.
+// Run starts the manager's goroutines.
 func (mgr *Manager) Run() {
 	mgr.warnIfListedAlone()
 	mgr.cfg.Go(mgr.flushMembers)

@@ -9,7 +9,7 @@ import (
 
 // Names looks up the replicas of an application.
 type Names interface {
-	// LookUp returns the addresses that host:port stands for.
+	// LookUp returns the addresses that host:port resolves to.
 	LookUp(ctx context.Context, addr string) ([]string, error)
 	// Own returns the address among addrs at which this member listens.
 	Own(addrs []string) (addr string, ok bool)
@@ -28,7 +28,7 @@ type systemNames struct {
 
 func (n systemNames) Own(addrs []string) (string, bool) { return peerlist.Own(addrs, n.addr) }
 
-// PlainNames is for a member that dials its peers itself. Each name stands for one replica.
+// PlainNames is for a member that dials its peers itself. Each name resolves to one replica.
 type PlainNames struct{}
 
 // LookUp implements Names.

@@ -56,7 +56,7 @@ func (s *discovery) lookUp() {
 	}
 	err := name.Err
 	if err == nil {
-		err = fmt.Errorf("%s stands for %v, and this machine has none of these addresses", strings.Join(mgr.cfg.Join, ", "), name.Addrs)
+		err = fmt.Errorf("%s resolves to %v, and this machine has none of these addresses", strings.Join(mgr.cfg.Join, ", "), name.Addrs)
 	}
 	mgr.standing.change(func(st *autopilot.Standing) { st.AddrErr = err })
 	mgr.cfg.Failing.Report(notLocated, err)

@@ -34,7 +34,7 @@ type AutoRestore struct {
 	CheckNotReplaced func(context.Context) (time.Time, error)
 }
 
-// restore is a call of Revival.Restore. It runs beside discovery, which must go on looking for
+// restore is a call of AutoRestore.Restore. It runs beside discovery, which must go on looking for
 // members with data.
 type restore struct {
 	result chan *store.Store // unbuffered, so that a state always has an owner
@@ -117,11 +117,11 @@ func (s *discovery) bootstrapRestored() error {
 		err = mgr.cfg.Dir.BootstrapRestored(kv.Member{ID: mgr.cfg.ID, Addr: mgr.Addr()}, state, mgr.cfg.AutoRestore.Install)
 	}
 	if err = errors.Join(err, mgr.cfg.Dir.Discard(state)); err != nil {
-		return fmt.Errorf("found the cluster with the data in the archive: %w", err)
+		return fmt.Errorf("bootstrap the cluster with the data in the archive: %w", err)
 	}
 	s.confirm()
 	s.bootstrapped()
-	mgr.cfg.Logger.Info("founded a new cluster with the data in the archive; the others join it")
+	mgr.cfg.Logger.Info("bootstrapped a new cluster with the data in the archive; the others join it")
 	return nil
 }
 

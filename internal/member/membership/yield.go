@@ -13,7 +13,7 @@ import (
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
-// This file leaves all votes to the members that stay, as autopilot/yield.go describes. fewvoters.go
+// This file makes the members that stay the only voters, as autopilot/yield.go describes. fewvoters.go
 // has the state that follows.
 
 // yield asks the leader to demote this member and all other voters that do not stay, if the rest
@@ -22,7 +22,7 @@ func (mgr *Manager) yield(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, mgr.allows(timeouts.Resign))
 	defer cancel()
 	if _, err := mgr.Ask(ctx, &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_YIELD, Id: mgr.cfg.ID}); err != nil {
-		mgr.cfg.Logger.Warn("could not leave the votes to the members that remain", "error", dial.Plain(err))
+		mgr.cfg.Logger.Warn("could not promote the members that remain", "error", dial.Plain(err))
 	}
 }
 

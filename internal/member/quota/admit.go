@@ -14,12 +14,12 @@ import (
 
 // This file reserves disk space for operations.
 
-var errNoSpaceToWrite = fmt.Errorf("%w: the disk has too little room for a write of this size", kv.ErrQuota)
+var errNoSpaceToWrite = fmt.Errorf("%w: the disk has too little space for a write of this size", kv.ErrQuota)
 
 var errNoSpaceToDelete = fmt.Errorf("%w: the disk is too full for this deletion, because deleted keys take space until they leave the history: "+
 	"compact the history or wait for that, delete fewer keys at a time, or free space on the fullest member's disk", kv.ErrQuota)
 
-// A Request is an operation that asks for room.
+// A Request is an operation that asks for space.
 type Request struct {
 	Op  *command.Op
 	Err error // why it is refused
@@ -28,7 +28,7 @@ type Request struct {
 	refused error // by the latest call of reserveAll
 }
 
-// Admit sets Err in each request for which the quota or the disk has no room, and reserves the
+// Admit sets Err in each request for which the quota or the disk has no space, and reserves the
 // space for the others. It skips requests that have an Err already. It may wait for operations in
 // progress, and has no reservation while it waits.
 func (q *Quota) Admit(ctx context.Context, batch []Request) Reservation {

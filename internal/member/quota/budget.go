@@ -10,14 +10,14 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// This file has the rule that says whether the disk has room for an operation.
+// This file has the rule that says whether the disk has space for an operation.
 
 // A Reservation is disk space that is set aside for operations in progress.
 type Reservation struct {
 	bytes   int64
 	deleted int64     // the part of bytes that is for deletions
 	deep    int64     // the part of deleted that is beyond the first quarter of the reserve
-	waits   time.Time // when the operations first asked for room
+	waits   time.Time // when the operations first asked for space
 	paused  bool      // Quota.paused counts the operations
 }
 
@@ -79,7 +79,7 @@ func (b *budget) measured(disk datadir.Supply, released int64, peers int) {
 }
 
 // reserveAll reserves the needs of a batch that has waited since began, and marks the requests that
-// have no room. If one of them has to wait, it reserves nothing and returns what to wait for.
+// have no space. If one of them has to wait, it reserves nothing and returns what to wait for.
 // Batches that kept a part could wait for each other for ever.
 func (b *budget) reserveAll(batch []Request, began time.Time, follows func() bool) (_ Reservation, retry <-chan struct{}) {
 	b.mu.Lock()
@@ -114,7 +114,7 @@ func (b *budget) tryLocked(c *Reservation, n need, follows func() bool) (retry <
 	case !follows():
 		return nil, errNoSpaceToWrite
 	}
-	_, retry = b.reserveBeyondLocked(c, n) // the leader and a majority may have room
+	_, retry = b.reserveBeyondLocked(c, n) // the leader and a majority may have space
 	return retry, nil
 }
 

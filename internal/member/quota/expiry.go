@@ -22,7 +22,7 @@ func expiryBytes(keys, keyBytes uint64) int64 {
 	return int64((keys+1)*rowBytes + keyCopies*keyBytes)
 }
 
-// MayExpire reports whether the disk has room to delete the keys of a lease that a TTL has created.
+// MayExpire reports whether the disk has space to delete the keys of a lease that a TTL has created.
 // It does not block.
 func (q *Quota) MayExpire(keys, keyBytes uint64) bool {
 	if !q.budget.tight.Load() {
@@ -60,7 +60,7 @@ func (q *Quota) spaceReturnsQuickly() bool {
 	return !q.Exceeded.Load() && (!b.limit.active.Load() || b.limit.freeBytes >= roundBytes)
 }
 
-// tryDeletion reserves room for a deletion that cannot wait. If later is true, it may fit after
+// tryDeletion reserves space for a deletion that cannot wait. If later is true, it may fit after
 // another measurement.
 func (q *Quota) tryDeletion(bytes int64) (c Reservation, ok, later bool) {
 	q.budget.mu.Lock()

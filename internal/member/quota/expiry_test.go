@@ -43,7 +43,7 @@ func TestExpiryHasRoomSoonUnlessADiskIsFull(t *testing.T) {
 	q.budget.recordPeers(7*mib, time.Now())
 	check("the first lease", 4*mib, true, false)
 	check("before the peers have reported that", 4*mib, false, true)
-	check("more than the peers have room for", 8*mib, false, false)
+	check("more than the peers have space for", 8*mib, false, false)
 	q.Exceeded.Store(true)
 	check("in a full store", 4*mib, false, false)
 	q.Exceeded.Store(false)

@@ -37,7 +37,7 @@ type missedLog struct {
 }
 
 // spaceForMissed returns how many bytes of missed entries a disk may hold. They must be gone before
-// the largest operation lacks room, and before the archive has to give up its part of the log.
+// the largest operation lacks space, and before the archive has to give up its part of the log.
 func spaceForMissed(r datadir.Space) int64 {
 	spare := r.Free - r.Reserve
 	switch {

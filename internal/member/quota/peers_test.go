@@ -14,7 +14,7 @@ func TestDeletionRoom(t *testing.T) {
 		want          uint64
 	}{{1024, 512, 0}, {1000, 512, 436 * mib}, {128, 64, 0}, {60, 16, 28 * mib}, {14, 16, 5 * mib}, {35, 512, 2208 << 10}, {3, 16, 160 << 10}, {0, 16, noSpace}} {
 		if got := deletionSpace(datadir.Supply{Limit: disk.Limit{Free: c.free * mib, Total: 1 << 40}, Reserve: c.reserve * mib}); got != c.want {
-			t.Errorf("deletionRoom with %d MiB free and %d MiB reserved = %d, want %d", c.free, c.reserve, got, c.want)
+			t.Errorf("deletionSpace with %d MiB free and %d MiB reserved = %d, want %d", c.free, c.reserve, got, c.want)
 		}
 	}
 }
@@ -31,7 +31,7 @@ func TestLeastRoom(t *testing.T) {
 		return reports
 	}
 	if got := minFree([]report{{freeBytes: 50 * mib}, {freeBytes: 50 * mib}, {freeBytes: 20 << 10}}, 0, false); got != 20<<10 {
-		t.Errorf("a minority has only just run out of room, and the limit is %d", got)
+		t.Errorf("a minority has only just run out of space, and the limit is %d", got)
 	}
 	for name, c := range map[string]struct {
 		reported     []uint64
@@ -42,9 +42,9 @@ func TestLeastRoom(t *testing.T) {
 		"a minority is low":            {[]uint64{0, 0, 50 * mib}, false, 0},
 		"the leader is full":           {[]uint64{50 * mib, 0, 0}, true, 50 * mib},
 		"a majority is low":            {[]uint64{0, 90 * mib, 50 * mib}, false, 50 * mib},
-		"a minority has no room":       {[]uint64{90 * mib, 70 * mib, noSpace}, true, 70 * mib},
-		"only the leader has no room":  {[]uint64{noSpace, 0, 0}, true, 0},
-		"a majority has no room":       {[]uint64{0, noSpace, noSpace}, false, noSpace},
+		"a minority has no space":      {[]uint64{90 * mib, 70 * mib, noSpace}, true, 70 * mib},
+		"only the leader has no space": {[]uint64{noSpace, 0, 0}, true, 0},
+		"a majority has no space":      {[]uint64{0, noSpace, noSpace}, false, noSpace},
 		"a minority has almost none":   {[]uint64{50 * mib, 50 * mib, 20 << 10}, false, 50 * mib},
 		"a majority has almost none":   {[]uint64{50 * mib, 30 << 10, 20 << 10}, false, 30 << 10},
 		"the configuration is unknown": {nil, true, 0},
@@ -69,7 +69,7 @@ func TestPeersLimitDiskOfUnknownSize(t *testing.T) {
 		}
 	}
 	if b.recordPeers(0, time.Now().Add(2*measureEvery)); b.limit.active.Load() {
-		t.Error("the limit outlasts the leader's word that all have room")
+		t.Error("the limit outlasts the leader's word that all have space")
 	}
 }
 
@@ -129,6 +129,6 @@ func TestPeersLimitEveryDeletion(t *testing.T) {
 	}
 	pass()
 	if ok, retry := b.reserveLocked(&batch, deletionOf(4*mib)); ok || retry != nil {
-		t.Errorf("a batch that has not been sent grows beyond the room: %v, waits: %v", ok, retry != nil)
+		t.Errorf("a batch that has not been sent grows beyond the space: %v, waits: %v", ok, retry != nil)
 	}
 }

@@ -40,7 +40,7 @@ type Config struct {
 	Replaced func() <-chan struct{}
 }
 
-// A Group knows whether this member leads too few voters to confirm a read. *membership.Group
+// Members knows whether this member leads too few voters to confirm a read. *membership.Manager
 // implements it.
 type Members interface {
 	MayBeReplaced() bool

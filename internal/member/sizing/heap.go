@@ -69,7 +69,7 @@ func givenLimit() int64 {
 	return 0
 }
 
-// softLimit leaves room for the cache, most of which lies outside the heap, and an eighth of the
+// softLimit leaves space for the cache, most of which lies outside the heap, and an eighth of the
 // memory for the program's code and the kernel's buffers. A cache above the default does not lower
 // the limit, because it may be empty, and has a large part on the heap when it is full.
 func (p Process) softLimit(cache int64) int64 { return p.resizedLimit(p, cache) }

@@ -38,9 +38,9 @@ const (
 	Leaderless      Multiple = 3  // longer than an election, so the member may have been removed
 	JoinRequest     Multiple = 4  // the leader commits several entries, but the next address may answer sooner
 	JoinAgain       Multiple = 2  // after a refusal that only an operator ends; each attempt costs an entry
-	KeepPromise     Multiple = 10 // the founders of that promise may still be writing the first entry
+	KeepPromise     Multiple = 10 // the initial members of that promise may still be writing the first entry
 	ScanList        Multiple = 2  // a greeting of listed members that have not joined, while an operator is likely to wait for them
-	ScanName        Multiple = 10 // a look-up and a greeting of strangers, only to find a second founding
+	ScanName        Multiple = 10 // a look-up and a greeting of strangers, only to find a second bootstrap
 	ForgetRival     Multiple = 5  // LongElection: another cluster in the list that has had no leader for this long has lost its quorum
 	ForgetRefusal   Multiple = 20 // twice ScanName: a refused peer that still runs has called again by then
 	TwinProof       Multiple = 2  // the last answers of a process may arrive after its crash
@@ -111,7 +111,7 @@ const (
 	FirstHandOverRetry, MaxHandOverRetry Multiple = 8, 256  // a transfer that fails holds up writes for a timeout
 	NewEntry                             Multiple = 10      // a commit, perhaps after an election
 	LogGrace                             Multiple = 2       // raft gets stuck if the leader repeats an append that the follower has deleted
-	OfferAgain                           Multiple = 600     // a snapshot for which a follower had no room costs a checkpoint, but the next may be smaller
+	OfferAgain                           Multiple = 600     // a snapshot for which a follower had no space costs a checkpoint, but the next may be smaller
 	AwaitRepair                          Multiple = 1.0 / 4 // a remote caller can ask another member instead
 )
 

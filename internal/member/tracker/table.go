@@ -107,7 +107,7 @@ func (n *Table) Advance(id string, matched, last uint64) {
 	n.of(id).advance(matched, last, time.Now(), n.busy.Allow(n.timeout))
 }
 
-// Refuses records that a follower has answered, but has no room for what the leader sends.
+// Refuses records that a follower has answered, but has no space for what the leader sends.
 func (n *Table) Refuses(id string) {
 	n.Note(id, nil)
 	n.mu.Lock()

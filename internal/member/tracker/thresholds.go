@@ -62,7 +62,7 @@ func (p Peer) Lacks(registered bool, last uint64, now time.Time, timeout time.Du
 	case p.Stopping:
 		return "it is stopping"
 	case p.Full:
-		return "it has no room for entries"
+		return "it has no space for entries"
 	case !registered:
 		return "it has not registered yet"
 	case !p.KeepsUp(now, timeout):

@@ -9,7 +9,7 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file bounds the memory of the watchers that are behind. None of them waits for room. A new
+// This file bounds the memory of the watchers that are behind. None of them waits for space. A new
 // page takes it from the pages that have been left alone for longest, whose watchers read those
 // changes again when they need them.
 

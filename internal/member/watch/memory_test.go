@@ -101,7 +101,7 @@ func TestMemoryOfWatchersBehind(t *testing.T) {
 	}
 }
 
-// TestCostOfDroppedPages lets slow watchers take each other's room all the time. They must miss
+// TestCostOfDroppedPages lets slow watchers take each other's space all the time. They must miss
 // nothing, and must not read a whole page for each change. A watcher that reads promptly must not
 // notice them.
 func TestCostOfDroppedPages(t *testing.T) {

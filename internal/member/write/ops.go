@@ -24,7 +24,7 @@ const (
 // its own.
 type Limits struct{ KeyBytes, ValueBytes, TxnOps int }
 
-// BatchBytes limits the size of the batches that this member encodes. It leaves room for the
+// BatchBytes limits the size of the batches that this member encodes. It leaves space for the
 // largest single operation.
 func (l Limits) BatchBytes() int {
 	return max(consensus.MaxEntryBytes, l.KeyBytes+l.ValueBytes+batchOverhead)

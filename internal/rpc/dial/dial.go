@@ -51,7 +51,7 @@ func (d *Dialer) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return connectAny(ctx, ips, port)
 }
 
-// LookUp returns the addresses that host:port stands for, in no particular order.
+// LookUp returns the addresses that host:port resolves to, in no particular order.
 func (d *Dialer) LookUp(ctx context.Context, addr string) (addrs []string, err error) {
 	host, port, _ := net.SplitHostPort(addr)
 	if _, notIP := netip.ParseAddr(host); notIP == nil {

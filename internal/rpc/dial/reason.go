@@ -26,7 +26,7 @@ const (
 	RefusedCertificate      // the server does not accept the caller's certificate
 	UnknownService          // the server answers, but lacks the service of replkv that was called
 	OtherLineage            // the server belongs to another history of the cluster
-	OtherEnvironment        // the cluster's name does not stand for the caller, as the server resolves it
+	OtherEnvironment        // the cluster's name does not resolve to the caller, as the server resolves it
 )
 
 // Refuses reports whether one side does not accept the other's certificate. Other alerts of TLS may

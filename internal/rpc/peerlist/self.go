@@ -108,7 +108,7 @@ func (m machine) has(ip netip.Addr) bool {
 // lookUpTime limits the wait for the name server.
 const lookUpTime = 5 * time.Second
 
-// resolve returns the entries whose names stand for an address of the machine, and one of the
+// resolve returns the entries whose names resolve to an address of the machine, and one of the
 // errors from the name server. The names of members that have not started yet may be unknown.
 func (m machine) resolve(list []kv.Member) (found []kv.Member, failed error) {
 	ctx, cancel := context.WithTimeout(context.Background(), lookUpTime)
@@ -141,7 +141,7 @@ func filter(list []kv.Member, keep func(kv.Member) bool) []kv.Member {
 }
 
 // ListenAddr returns where a member listens by default. For an IP address or localhost, that is the
-// member's address. Another name may stand for a different address on the machine itself than
+// member's address. Another name may resolve to a different address on the machine itself than
 // elsewhere, so the member then listens on all interfaces. One that accepts any caller opens only
 // what it has been given.
 func ListenAddr(addr string, insecure bool) string {

@@ -5,17 +5,17 @@ import (
 	"time"
 )
 
-// maxRecent limits Room.recent, so that one very slow client does not reverse the order for long.
+// maxRecent limits Semaphore.recent, so that one very slow client does not reverse the order for long.
 const maxRecent = 8 * time.Second
 
-// Hold is one transfer's share of a Room. One goroutine at a time may enlarge it, and any may
+// Hold is one transfer's share of a Semaphore. One goroutine at a time may enlarge it, and any may
 // release it. A nil *Hold has no limit.
 type Hold struct {
 	budget   *Semaphore
 	client   *Client
 	deadline time.Time // for all its waits together
 
-	// room.mu protects these.
+	// budget.mu protects these.
 	lane   *lane // valid while bytes is not 0
 	bytes  int
 	due    time.Time   // the deadline of the transfer; zero if it has none, or has not waited
@@ -25,7 +25,7 @@ type Hold struct {
 	wanted func(Demand)
 }
 
-// Demand says who waits for the room of a Hold.
+// Demand says who waits for the space of a Hold.
 type Demand struct {
 	Any bool // whether a transfer waits
 	Own bool // whether the hold's client has so much that it may be waiting for itself
@@ -34,7 +34,7 @@ type Demand struct {
 // Hold returns an empty Hold for a transfer of c.
 func (r *Semaphore) Hold(c *Client) *Hold { return &Hold{budget: r, client: c} }
 
-// counted returns how much room n bytes need.
+// counted returns how much space n bytes need.
 func (r *Semaphore) counted(n int) int {
 	if n <= Small {
 		return 0
@@ -124,7 +124,7 @@ func (h *Hold) Await(ctx context.Context, n int) error {
 	return <-w.done
 }
 
-// Fill calls read until that needs no more room. read must drop an answer that does not fit.
+// Fill calls read until that needs no more space. read must drop an answer that does not fit.
 func (h *Hold) Fill(ctx context.Context, read func() (need int, _ error)) error {
 	for {
 		need, err := read()
@@ -138,7 +138,7 @@ func (h *Hold) Fill(ctx context.Context, read func() (need int, _ error)) error 
 }
 
 // Watch says that the transfer now depends on the client. Until Rest or Release, it calls wanted
-// after each period that ends while another transfer waits for the hold's room. wanted should call
+// after each period that ends while another transfer waits for the hold's space. wanted should call
 // Forfeit if the client has stalled, and may call StepAside. A further call of Watch begins a new period.
 func (h *Hold) Watch(period time.Duration, wanted func(Demand)) {
 	if h == nil {
@@ -174,7 +174,7 @@ func (h *Hold) recheck() {
 	}
 }
 
-// StepAside moves a watched hold into the lane for slow transfers, if it is slow and that has room.
+// StepAside moves a watched hold into the lane for slow transfers, if it is slow and that has space.
 func (h *Hold) StepAside() {
 	r := h.budget
 	r.mu.Lock()
@@ -185,7 +185,7 @@ func (h *Hold) StepAside() {
 	}
 }
 
-// Rest says that the client has done its part. The hold keeps its room.
+// Rest says that the client has done its part. The hold keeps its space.
 func (h *Hold) Rest() {
 	if h == nil {
 		return
@@ -214,7 +214,7 @@ func (h *Hold) restLocked() {
 	r.recent = max(r.recent, min(took, maxRecent))
 }
 
-// Release gives the room back.
+// Release gives the space back.
 func (h *Hold) Release() {
 	if h == nil {
 		return

@@ -1,9 +1,9 @@
 // Package budget is the semaphore that limits the memory of large values on their way from and to
-// remote clients, over HTTP and over gRPC. Room is a number of bytes, and a Hold is one transfer's
+// remote clients, over HTTP and over gRPC. Space is a number of bytes, and a Hold is one transfer's
 // share of them.
 //
-// An upload waits for room before its bytes are read. The size of an answer is known only after the
-// read, so an answer that finds no room is dropped, and read again once there is some.
+// An upload waits for space before its bytes are read. The size of an answer is known only after the
+// read, so an answer that finds no space is dropped, and read again once there is some.
 //
 // Transfers wait in the order of their arrival, in one of two lanes. Medium values have their own
 // lane, so that they wait for no large ones. A crowd of slow clients can fill both lanes for
@@ -19,7 +19,7 @@
 // cannot hold up the others.
 //
 // A transfer that would probably miss its deadline goes last. Otherwise a queue that is longer than
-// the deadlines would give all room to transfers that then fail.
+// the deadlines would give all space to transfers that then fail.
 package budget
 
 import (
@@ -33,11 +33,11 @@ import (
 )
 
 const (
-	// Small is the most bytes that need no room. A connection takes more than that in any case.
+	// Small is the most bytes that need no space. A connection takes more than that in any case.
 	Small = 16 << 10
 	// Medium is the most bytes that use the lane for medium values.
 	Medium = 256 << 10
-	// fastTransfer is the longest time for which a fast client holds room.
+	// fastTransfer is the longest time for which a fast client holds space.
 	fastTransfer = 250 * time.Millisecond
 	// trialEvery is the least time between two clients that try the express lane.
 	trialEvery = 50 * time.Millisecond
@@ -46,7 +46,7 @@ const (
 // ErrFull ends a wait that exceeds a limit in Config.
 var ErrFull = fmt.Errorf("%w: too many large values are being transferred", kv.ErrOverloaded)
 
-// Config describes a Room.
+// Config describes a Semaphore.
 type Config struct {
 	// Bytes is the size of the lane for large values. A larger transfer counts as that size. The lane
 	// for medium values has half as much, and the express lane about a quarter.
@@ -94,7 +94,7 @@ type waiter struct {
 	late      bool // whether inHome is in home.late
 }
 
-// Client is what a Room remembers of a connection. The zero value is ready for use.
+// Client is what a Semaphore remembers of a connection. The zero value is ready for use.
 type Client struct {
 	pace    pace      // of its last transfer
 	bytes   int       // that it holds, or that wait for a lane
@@ -109,7 +109,7 @@ const (
 	slow
 )
 
-// New returns an empty Room.
+// New returns an empty Semaphore.
 func New(cfg Config) *Semaphore {
 	express := min(max(cfg.Bytes/4, 3<<20), cfg.Bytes/2, 16<<20)
 	return &Semaphore{
@@ -158,7 +158,7 @@ func (l *lane) admits(n int) bool { return n <= l.free && l.waiters() == 0 }
 
 func (l *lane) waiters() int { return l.waiting.Len() + l.late.Len() }
 
-// demandLocked returns who waits for the room of h.
+// demandLocked returns who waits for the space of h.
 func (r *Semaphore) demandLocked(h *Hold) Demand {
 	waiters := h.lane.waiters()
 	if h.lane == &r.express || h.lane == &r.slow {
@@ -187,7 +187,7 @@ func (r *Semaphore) enqueueLocked(h *Hold, n int) *waiter {
 	return w
 }
 
-// admitLocked passes free room on to the oldest waiters, after something has changed for c.
+// admitLocked passes free space on to the oldest waiters, after something has changed for c.
 func (r *Semaphore) admitLocked(c *Client) {
 	for c.waiting.Len() > 0 {
 		w := c.waiting.Front().Value.(*waiter)
@@ -223,7 +223,7 @@ func (r *Semaphore) nextLocked(l *lane) *list.Element {
 	return cmp.Or(l.waiting.Front(), l.late.Back())
 }
 
-// admitNewestLocked passes the room of a stalled client on to the newest waiters. The older ones
+// admitNewestLocked passes the space of a stalled client on to the newest waiters. The older ones
 // have probably arrived with that client, and would stall in turn.
 func (r *Semaphore) admitNewestLocked(l *lane) {
 	for {
@@ -234,7 +234,7 @@ func (r *Semaphore) admitNewestLocked(l *lane) {
 	}
 }
 
-// grantLocked gives room in l to the waiter in e, which may be nil. It returns false if there is too little.
+// grantLocked gives space in l to the waiter in e, which may be nil. It returns false if there is too little.
 func (r *Semaphore) grantLocked(l *lane, e *list.Element) bool {
 	if e == nil {
 		return false

@@ -93,7 +93,7 @@ func TestRoomIsNeitherLostNorLeftUnused(t *testing.T) {
 	}
 }
 
-// transfer waits for a mebibyte of room, and holds it for the given time. It returns how long it has waited.
+// transfer waits for a mebibyte of space, and holds it for the given time. It returns how long it has waited.
 func transfer(t *testing.T, r *Semaphore, c *Client, takes time.Duration) time.Duration {
 	h, began := r.Hold(c), time.Now()
 	defer h.Release()
@@ -121,9 +121,9 @@ func crowd(t *testing.T, r *Semaphore, n, each int, takes time.Duration) *sync.W
 	return &all
 }
 
-// The room is always busy, and the value is longer at each read.
+// The space is always busy, and the value is longer at each read.
 func TestAnswerThatGrowsWaitsOnce(t *testing.T) {
-	for name, growth := range map[string]int{"a little": 1, "beyond the free room": 100_000} {
+	for name, growth := range map[string]int{"a little": 1, "beyond the free space": 100_000} {
 		synctest.Test(t, func(t *testing.T) {
 			r := New(Config{Bytes: 4 * mib, MaxWait: maxWait})
 			defer crowd(t, r, 20, 10, time.Second).Wait()
@@ -217,7 +217,7 @@ func TestStalledClientForfeitsOnlyWhileOthersWait(t *testing.T) {
 		next := r.Hold(&Client{pace: slow})
 		defer next.Release()
 		if next.Resize(mib) {
-			t.Fatal("the stalled client has lost its room, although nobody was waiting")
+			t.Fatal("the stalled client has lost its space, although nobody was waiting")
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second/2)
 		defer cancel()

@@ -8,16 +8,16 @@ import (
 	"github.com/replkv/replkv/internal/serve/budget"
 )
 
-// This file lets large answers take turns. A handler takes room for its next message before gRPC
-// encodes that, and the connection gives the room back once it has written as many bytes. A client
-// that stalls loses only its room. Its bytes then fall under the limits of responses.go.
+// This file lets large answers take turns. A handler takes space for its next message before gRPC
+// encodes that, and the connection gives the space back once it has written as many bytes. A client
+// that stalls loses only its space. Its bytes then fall under the limits of responses.go.
 
 const (
-	// SmallAnswer is the largest answer that needs no room.
+	// SmallAnswer is the largest answer that needs no space.
 	SmallAnswer = smallResponse
-	// answerStall is for how long a client that holds room may read nothing while others wait.
+	// answerStall is for how long a client that holds space may read nothing while others wait.
 	answerStall = time.Second
-	// ownStall replaces it for a client that has much of the room. The client may be a loop that has
+	// ownStall replaces it for a client that has much of the budget. The client may be a loop that has
 	// paused its streams until another call returns.
 	ownStall = 100 * time.Millisecond
 	// answerCheck is how often the progress of an answer is checked.
@@ -26,7 +26,7 @@ const (
 	streamAhead = 64 << 10
 )
 
-// Answers takes room for the messages of one call. Its zero value has no limit.
+// Answers takes space for the messages of one call. Its zero value has no limit.
 type Answers struct {
 	call   *call
 	budget *budget.Semaphore
@@ -44,10 +44,10 @@ func AnswersOf(ctx context.Context, r *budget.Semaphore) Answers {
 // Limited reports whether any message can have to wait.
 func (a Answers) Limited() bool { return a.call != nil }
 
-// Waiting reports whether an answer on the call's connection waits for room.
+// Waiting reports whether an answer on the call's connection waits for space.
 func (a Answers) Waiting() bool { return a.call != nil && a.call.conn.awaiting.Load() > 0 }
 
-// hold returns the room of the call's next message.
+// hold returns the space of the call's next message.
 func (a Answers) hold() *budget.Hold {
 	if a.call == nil || a.call.ended.Load() {
 		return nil
@@ -140,7 +140,7 @@ func (a Answers) AwaitWritten(ctx context.Context) error {
 	}
 }
 
-// handOver passes the room of a message of n bytes on the wire from the handler to the connection.
+// handOver passes the space of a message of n bytes on the wire from the handler to the connection.
 func (c *call) handOver(n int64) {
 	conn := c.conn
 	c.sendingAt.Store(conn.outgoing.written.Load())
@@ -177,5 +177,5 @@ func (c *call) handOver(n int64) {
 	})
 }
 
-// handled gives back the room of a message that the handler has not sent.
+// handled gives back the space of a message that the handler has not sent.
 func (c *call) handled() { c.next.Swap(nil).Release() }

@@ -21,12 +21,12 @@ type outgoing struct {
 
 	mu      sync.Mutex // protects the fields below
 	answers []*answer  // the oldest first
-	other   int64      // unwritten bytes of the responses without room that have joined those answers
+	other   int64      // unwritten bytes of the responses without space that have joined those answers
 	marks   []*mark
 	closed  bool
 }
 
-// answer is a message that holds room.
+// answer is a message that holds space.
 type answer struct {
 	call  *call
 	hold  *budget.Hold
@@ -50,7 +50,7 @@ func (o *outgoing) change(fn func(*outgoing)) {
 	o.busy.Store(len(o.answers)+len(o.marks) > 0)
 }
 
-// addOther records a response of n bytes that holds no room. Its bytes must not pass for the
+// addOther records a response of n bytes that holds no space. Its bytes must not pass for the
 // progress of an answer whose stream has paused.
 func (o *outgoing) addOther(n int64) {
 	if o.busy.Load() {
@@ -60,7 +60,7 @@ func (o *outgoing) addOther(n int64) {
 
 // advance records that n more bytes have been written. It credits them to the other responses, and
 // then to the oldest answers. gRPC interleaves the answers of a connection, so those can take up to
-// twice their room.
+// twice their space.
 func (o *outgoing) advance(l *Listener, n int64) {
 	total := o.written.Add(n)
 	if !o.busy.Load() {
@@ -90,7 +90,7 @@ func (o *outgoing) advance(l *Listener, n int64) {
 	})
 }
 
-// release gives back the room of the answers that match, by calling free.
+// release gives back the space of the answers that match, by calling free.
 func (o *outgoing) release(match func(*answer) bool, free func(*budget.Hold)) {
 	if !o.busy.Load() {
 		return
@@ -106,7 +106,7 @@ func (o *outgoing) release(match func(*answer) bool, free func(*budget.Hold)) {
 	})
 }
 
-// close gives back the room of all answers, including later ones.
+// close gives back the space of all answers, including later ones.
 func (o *outgoing) close() {
 	o.change(func(o *outgoing) { o.closed = true })
 	o.release(func(*answer) bool { return true }, (*budget.Hold).Release)

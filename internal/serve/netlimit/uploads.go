@@ -10,11 +10,11 @@ import (
 
 // This file lets large requests wait in their clients. gRPC takes a whole request into memory before
 // any handler runs, so the client has to announce it in a call of its own. A client that stalls
-// loses only its room. Its bytes then fall under the limits of requests.go, like those of a client
+// loses only its space. Its bytes then fall under the limits of requests.go, like those of a client
 // that has not asked.
 
 const (
-	// uploadStall is for how long a client that holds room may send nothing while others wait.
+	// uploadStall is for how long a client that holds space may send nothing while others wait.
 	uploadStall = 2 * time.Second
 	// uploadIdle is for how long it may do so otherwise.
 	uploadIdle = 10 * time.Second
@@ -27,12 +27,12 @@ const (
 type UploadState uint8
 
 const (
-	Waiting   UploadState = iota + 1 // there is no room yet
+	Waiting   UploadState = iota + 1 // there is no space yet
 	Granted                          // the client may send
 	Receiving                        // more bytes of an incomplete request have arrived on its connection
 )
 
-// HoldUpload waits for room for a request of n bytes, and keeps it until ctx is done or the client
+// HoldUpload waits for space for a request of n bytes, and keeps it until ctx is done or the client
 // has stalled. It passes each change to report. Without a Listener, it grants the request at once.
 func HoldUpload(ctx context.Context, r *budget.Semaphore, n int, report func(UploadState) error) error {
 	call := callOf(ctx)
@@ -81,7 +81,7 @@ func HoldUpload(ctx context.Context, r *budget.Semaphore, n int, report func(Upl
 	return nil
 }
 
-// upload follows the incomplete requests of a connection that holds room. Complete ones do not count,
+// upload follows the incomplete requests of a connection that holds space. Complete ones do not count,
 // because they may be other calls.
 type upload struct {
 	conn   *conn
@@ -112,7 +112,7 @@ func (u *upload) still() time.Duration {
 }
 
 // AnnounceAbove returns the size above which the client of a call should announce its requests, or 0
-// for the usual size. If each connection sends that much without asking, they take twice the room.
+// for the usual size. If each connection sends that much without asking, they take twice the budget.
 func AnnounceAbove(ctx context.Context, r *budget.Semaphore) int {
 	const minimum, usual = 32 << 10, 128 << 10
 	call := callOf(ctx)

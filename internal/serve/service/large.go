@@ -12,8 +12,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// withBudget is a Backend whose reads return a large value only once the call's next message has room
-// for it. Without room, they drop the value, wait, and read it again. withBudget lies below the checks
+// withBudget is a Backend whose reads return a large value only once the call's next message has space
+// for it. Without space, they drop the value, wait, and read it again. withBudget lies below the checks
 // of rights and the audit log, so those see each call once.
 type withBudget struct {
 	Backend
@@ -24,7 +24,7 @@ func itemBytes(item *kv.Item) int { return len(item.Key) + len(item.Value) }
 
 // reread returns the options for repeating a read at revision rev, which may be 0. The first read has
 // waited for the state that it needs, and the state does not go back. So the leader need not be asked
-// again, and no room is held while there is none.
+// again, and no space is held while there is none.
 func reread(rev kv.Revision) []kv.ReadOption {
 	if rev == 0 {
 		return []kv.ReadOption{kv.Local()}
@@ -43,7 +43,7 @@ func revisionOf[O kv.GetOption](opts []O) kv.Revision {
 func (b withBudget) Get(ctx context.Context, key string, opts ...kv.GetOption) (kv.Item, error) {
 	slot := hint.WithSlot(ctx)
 	defer slot.Release()
-	for reading := context.Context(slot); ; reading = ctx { // a second read has room, and so needs no slot
+	for reading := context.Context(slot); ; reading = ctx { // a second read has space, and so needs no slot
 		item, err := b.Backend.Get(reading, key, opts...)
 		n := itemBytes(&item)
 		if n <= netlimit.SmallAnswer {
@@ -65,7 +65,7 @@ func (b withBudget) Get(ctx context.Context, key string, opts ...kv.GetOption) (
 	}
 }
 
-// ReadMany waits only for its first key. At a later one without room, it ends early, so that small
+// ReadMany waits only for its first key. At a later one without space, it ends early, so that small
 // values do not wait.
 func (b withBudget) ReadMany(ctx context.Context, keys []string, fn func(kv.Item, error) bool, opts ...kv.ReadOption) error {
 	answers := netlimit.AnswersOf(ctx, b.answers)
@@ -137,7 +137,7 @@ type scanRest struct {
 	full    bool // whether it has reached its limit
 }
 
-// yield passes items on until the Scan has to wait. That is before an item without room, whose size
+// yield passes items on until the Scan has to wait. That is before an item without space, whose size
 // it returns, and after an item that the client will need some time to read.
 func (s *scanRest) yield(items iter.Seq2[kv.Item, error], yield func(kv.Item, error) bool) (need int, more bool) {
 	defer s.slot.Release()
@@ -152,7 +152,7 @@ func (s *scanRest) yield(items iter.Seq2[kv.Item, error], yield func(kv.Item, er
 		if !yield(item, err) || err != nil {
 			return 0, false
 		}
-		if s.opts.Limit == 1 { // a cancellation frees the room of a large item only while the handler runs
+		if s.opts.Limit == 1 { // a cancellation frees the space of a large item only while the handler runs
 			s.full = true
 			return 0, n > budget.Medium
 		}
@@ -187,7 +187,7 @@ func (s *scanRest) options() []kv.ScanOption {
 	return opts
 }
 
-// Write repeats a transaction that only reads, until its result has room.
+// Write repeats a transaction that only reads, until its result has space.
 func (b withBudget) Write(ctx context.Context, batch *session.RemoteBatch) ([]session.RemoteResult, error) {
 	w := &batch.Writes[0]
 	if !batch.Single() || w.Kind != command.Txn || !w.Txn.ReadOnly() {
@@ -195,7 +195,7 @@ func (b withBudget) Write(ctx context.Context, batch *session.RemoteBatch) ([]se
 	}
 	slot := hint.WithSlot(ctx)
 	defer slot.Release()
-	for reading := context.Context(slot); ; reading = ctx { // a second read has room, and so needs no slot
+	for reading := context.Context(slot); ; reading = ctx { // a second read has space, and so needs no slot
 		results, err := b.Backend.Write(reading, batch)
 		if err != nil {
 			return results, err

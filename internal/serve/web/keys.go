@@ -74,7 +74,7 @@ func (c *call) delete(req request) error {
 	return nil
 }
 
-// readBody waits for room before it reads a large body, which stays in the network meanwhile.
+// readBody waits for space before it reads a large body, which stays in the network meanwhile.
 func (c *call) readBody(hold *budget.Hold) ([]byte, error) {
 	if c.r.Body == nil { // the request is from http.NewRequest
 		return nil, nil

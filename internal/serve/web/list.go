@@ -46,7 +46,7 @@ func (c *call) list(req request) error {
 	return nil
 }
 
-// scan returns a page, or else how much room it needs for that.
+// scan returns a page, or else how much space it needs for that.
 func (c *call) scan(from cursor, hold *budget.Hold) (p page, need int, _ error) {
 	opts := []kv.ScanOption{kv.Limit(pageItems + 1), kv.ReadAt(&p.revision)}
 	if from.revision != 0 {

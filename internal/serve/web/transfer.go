@@ -9,18 +9,18 @@ import (
 
 // This file limits the memory of large values on the store's own port. HTTP/1 says how large a
 // request is before it is read, and has one at a time on each connection. So a request can wait for
-// room before it takes any memory, and a small container can hold any number of them off.
+// space before it takes any memory, and a small container can hold any number of them off.
 
 const (
 	// A client has stalled if it moves less than progressBytes in stalledAfter. It loses its
-	// connection for that only while others wait for its room.
+	// connection for that only while others wait for its space.
 	progressBytes = 32 << 10
 	stalledAfter  = 2 * time.Second
-	// maxWait is how long a request waits for room.
+	// maxWait is how long a request waits for space.
 	maxWait = 10 * time.Second
 )
 
-// newBudget returns the room for uploads or for answers, for a store with this budget of memory. It
+// newBudget returns the budget for uploads or for answers, for a store with this budget of memory. It
 // limits the waiting requests too, because each keeps its connection. That takes about 100 KiB, and
 // for an upload as much again in the kernel.
 func newBudget(memory int64) *budget.Semaphore {
@@ -46,7 +46,7 @@ func (l *link) forAnswer() *budget.Hold {
 	return l.answers.Hold(&l.downloader)
 }
 
-// transfer watches the progress of a client that holds room.
+// transfer watches the progress of a client that holds space.
 type transfer struct {
 	link *link
 	hold *budget.Hold

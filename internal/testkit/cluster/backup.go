@@ -41,7 +41,7 @@ func sameAs(ctx context.Context, db *replkv.DB, want [32]byte, items int) error 
 	if err := db.Ready(ctx); err != nil {
 		return fmt.Errorf("the restored store did not become ready: %w", err)
 	}
-	// Compare at the revision at which the new cluster was founded. Keys may have been deleted since,
+	// Compare at the revision at which the new cluster was bootstrapped. Keys may have been deleted since,
 	// because their leases expired.
 	got, n, err := hook.Inspect(db).HashAt(int64(db.Status().CompactedRevision))
 	if err == nil && got != want {

@@ -36,8 +36,8 @@ const SegmentBytes = 96 << 10
 // all be called from the same goroutine. DB, At and Len may be called from any goroutine.
 type Cluster struct {
 	Net          *memnet.Network
-	Bootstrapped int // the first Founded members are in InitialCluster
-	// With a Registry, all members have the same configuration: they join Name, and have Config.Voters = Founded.
+	Bootstrapped int // the first Bootstrapped members are in InitialCluster
+	// With a Registry, all members have the same configuration: they join Name, and have Config.Voters = Bootstrapped.
 	Registry *Registry
 
 	// Config and Edges, if set, can change a member's configuration each time the member is opened.
@@ -99,7 +99,7 @@ func (m *Member) Host() string {
 	return host
 }
 
-// New creates a cluster of n founding members, all of which are down.
+// New creates a cluster of n initial members, all of which are down.
 func New(n int) *Cluster {
 	c := &Cluster{Net: memnet.New(), Bootstrapped: n, changed: make(chan struct{}, 1)}
 	for range n {

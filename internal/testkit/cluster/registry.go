@@ -8,7 +8,7 @@ import (
 	"github.com/replkv/replkv/internal/bridge/hook"
 )
 
-// Name stands for the members that a Registry lists.
+// Name resolves to the members that a Registry lists.
 const Name = "app:1"
 
 // Registry is the name server of a cluster whose members have Config.Voters. It is safe for
@@ -19,7 +19,7 @@ type Registry struct {
 	answer func(asker string, listed []string) []string
 }
 
-// List makes Name stand for an address, or no longer.
+// List makes Name resolve to an address, or no longer.
 func (r *Registry) List(addr string, listed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -28,7 +28,7 @@ func (r *Registry) List(addr string, listed bool) {
 	}
 }
 
-// Listed returns the addresses that Name stands for.
+// Listed returns the addresses that Name resolves to.
 func (r *Registry) Listed() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()

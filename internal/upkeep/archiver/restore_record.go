@@ -31,7 +31,7 @@ func (u *Uploader) loadRestoreRecord() (r restoreRecord) {
 	return r
 }
 
-// AutoRestored reports whether an automatic restore on this member has founded this state, and no person
+// AutoRestored reports whether an automatic restore on this member has bootstrapped this state, and no person
 // has chosen its timeline. The state is then the last one of the same service, and not a backup of
 // any age.
 func (u *Uploader) AutoRestored(bootstrapped store.State) bool {

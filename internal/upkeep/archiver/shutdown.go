@@ -34,7 +34,7 @@ const (
 // FinalUpload is the final flush to the archive during a member's Shutdown or Close. It succeeds if a
 // bucket listing has returned everything that the member has applied. It also succeeds if a leader
 // remains that is not stopping, because that leader's own Shutdown will do the same flush. A nil
-// Farewell does nothing.
+// FinalUpload does nothing.
 type FinalUpload struct {
 	u                  *Uploader
 	began              time.Time

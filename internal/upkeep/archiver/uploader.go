@@ -135,7 +135,7 @@ type Uploader struct {
 	verifyCount   int    // how often verified has been updated
 	errs          map[backgroundTask]error
 	lastFailure   error  // the error of a chunk or base backup upload that has not succeeded since
-	rivalsErr     error  // why Farewell.checkRivals has failed, in Close or in Shutdown
+	rivalsErr     error  // why FinalUpload.checkRivals has failed, in Close or in Shutdown
 	followed      string // the latest other member that was known to lead
 	ledTerm       uint64 // the latest term in which this member has uploaded as the leader
 	// baseListedAt is when the writer last continued from a base backup that had no chunks after

@@ -22,7 +22,7 @@ const (
 	FaultEmpty        Fault = "empty" // its directory belongs to no cluster
 	FaultOtherCluster Fault = "other cluster"
 	FaultOtherLineage Fault = "other lineage"
-	FaultEnvironment  Fault = "other environment" // its name for the cluster does not stand for the caller
+	FaultEnvironment  Fault = "other environment" // its name for the cluster does not resolve to the caller
 	FaultAddress      Fault = "address"           // it calls others, but does not answer at its own address
 	FaultOldRelease   Fault = "old release"
 )
@@ -69,7 +69,7 @@ func (f Fault) text() string {
 		FaultCertificate:  "a certificate is refused",
 		FaultEmpty:        "it has not joined yet",
 		FaultOtherCluster: "another member or cluster answers at its address",
-		FaultOtherLineage: "its data has another lineage, because the cluster was founded more than once",
+		FaultOtherLineage: "its data has another lineage, because the cluster was bootstrapped more than once",
 		FaultEnvironment:  "it refuses this member's new address",
 		FaultAddress:      "it is running, but does not answer at its address",
 		FaultOldRelease:   "its release does not know the cluster's format",
@@ -93,7 +93,7 @@ func (f Fault) advice(id, addr string) string {
 	case FaultOtherLineage:
 		return fmt.Sprintf("the data of %s has another lineage: decide which is right, then stop the members with the other one, and move their directories away", id)
 	case FaultEnvironment:
-		return fmt.Sprintf("make the name in the Join of %s stand for this member's address. If this directory is a copy, stop this member, and use a backup with another secret instead", id)
+		return fmt.Sprintf("make the name in the Join of %s resolve to this member's address. If this directory is a copy, stop this member, and use a backup with another secret instead", id)
 	case FaultAddress:
 		return fmt.Sprintf("%s is running: check that it listens at %s, and that no firewall blocks that address", id, addr)
 	case FaultOldRelease:

@@ -55,7 +55,7 @@ func (s *Survey) sorted() []*replkvv1.StatusResponse {
 }
 
 // leader returns the response from a leader that a quorum has confirmed. There may be two such
-// leaders, because a founding member that lost its disk may have started an empty cluster.
+// leaders, because an initial member that lost its disk may have started an empty cluster.
 func (s *Survey) leader() *replkvv1.StatusResponse {
 	return s.newest(func(res *replkvv1.StatusResponse) bool { return res.GetRole() == "leader" && res.GetReady() })
 }

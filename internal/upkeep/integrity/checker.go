@@ -4,7 +4,7 @@
 // (compare.go, round.go), and remember it if they cannot tell who is right (dispute.go). Scheduled
 // scrubs share one comparison (share.go). A repair takes the steps that package condition chooses
 // (repair.go). It replaces a state with that of a peer outside of raft, so the member keeps its
-// log, and goes on voting (fetch.go). It also appends, as long as its disk has room.
+// log, and goes on voting (fetch.go). It also appends, as long as its disk has space.
 //
 // The goroutine of the scrubs also erases deleted values from the files (erase.go).
 package integrity
@@ -30,7 +30,7 @@ import (
 	"github.com/replkv/replkv/transport/peerpb"
 )
 
-// Config is what a Keeper needs.
+// Config is what a Checker needs.
 type Config struct {
 	ID              string
 	ElectionTimeout time.Duration
@@ -62,7 +62,7 @@ type Node interface {
 	TrimLog(keep uint64, tailBytes int64, flush func() (durable uint64, err error)) error
 }
 
-// Peers is the table of the other members. *membership.Group implements it.
+// Peers is the table of the other members. *membership.Manager implements it.
 type Peers interface {
 	Members() []kv.Member // including this one
 	Conditions(ctx context.Context) []condition.Peer
@@ -113,7 +113,7 @@ type Checker struct {
 	status RepairStatus
 }
 
-// New returns a Keeper. It answers other members at once, but does nothing by itself until Run is
+// New returns a Checker. It answers other members at once, but does nothing by itself until Run is
 // called.
 func New(cfg Config) *Checker {
 	chk := &Checker{cfg: cfg, wake: make(chan struct{}, 1), sending: wait.NewLock()}
@@ -153,7 +153,7 @@ func (chk *Checker) Scrub(ctx context.Context) error { return chk.scrubs.now(ctx
 func (chk *Checker) Accept(ctx context.Context) error { return chk.compares.accept(ctx) }
 
 // FirstCheckDone reports whether a new replica need not wait for a comparison of its state any longer. See
-// condition.Trial. While it is called and returns false, the comparison does not wait for members
+// condition.FirstCheck. While it is called and returns false, the comparison does not wait for members
 // that are down. It never blocks.
 func (chk *Checker) FirstCheckDone() bool { return chk.compares.firstCheckDone() }
 

@@ -9,7 +9,7 @@ import (
 )
 
 // This file hurries the first comparison of a new replica, whose readiness waits for it. See
-// condition.Trial.
+// condition.FirstCheck.
 
 // firstCheck is what the comparer knows of that comparison.
 type firstCheck struct {
@@ -52,7 +52,7 @@ func (t *firstCheck) advance(generation uint64, now condition.FirstCheck, electi
 	return now == condition.FirstCheckDue
 }
 
-// firstCheckDone reports whether the trial of the present state is over. If not, the comparer hurries for a
+// firstCheckDone reports whether the first check of the present state is over. If not, the comparer hurries for a
 // while.
 func (c *comparer) firstCheckDone() bool {
 	c.mu.Lock()

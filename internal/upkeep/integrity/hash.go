@@ -55,7 +55,7 @@ func hashState(state *store.Store, req *peerpb.CompareRequest) (hashed, error) {
 	return hashed{}, errors.New("its release does not know this comparison")
 }
 
-// A range is a part of one member's slice. These limits leave room for a member that has more items
+// A range is a part of one member's slice. These limits leave space for a member that has more items
 // there.
 const (
 	rangeItems = 2000

@@ -25,7 +25,7 @@ func TestCompactionsTakeTurnsInTheReserve(t *testing.T) {
 			t.Errorf("%s, %d compactions are allowed, want %d", when, got, want)
 		}
 	}
-	check("with plenty of room", 2)
+	check("with plenty of space", 2)
 	work.inReserve.Store(true)
 	check("in the reserve", 1)
 	work.compacted(compactionOf(7, ErrNoSpace))

@@ -56,7 +56,7 @@ func (c *blockCache) fit(d BlockDemand) (borrowed int64) {
 	defer c.mu.Unlock()
 	c.demand = d
 	c.resize()
-	// The memtables take their memory whether the cache has room for them or not.
+	// The memtables take their memory whether the cache has space for them or not.
 	return max(0, c.size-max(c.usual, c.quarter, c.memTables(2)))
 }
 
@@ -67,8 +67,8 @@ const memTableFactor = 8
 // memTables returns the most that n memtables can take so far.
 func (c *blockCache) memTables(n int64) int64 { return min(memTableFactor*c.written, n*c.memTable) }
 
-// noteWritten makes room for the memtables of an engine that has committed so many bytes since it
-// was opened. Blocks would fill any room that the memtables do not need yet.
+// noteWritten makes space for the memtables of an engine that has committed so many bytes since it
+// was opened. Blocks would fill any space that the memtables do not need yet.
 func (c *blockCache) noteWritten(bytes int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -27,11 +27,11 @@ type unflushed struct{ committed, flushing, flushed atomic.Int64 }
 func (u *unflushed) began() { u.flushing.Store(u.committed.Load()) }
 func (u *unflushed) ended() { u.flushed.Store(u.flushing.Load()) }
 
-// rationedFS fails the writes of compactions for which there is no room.
+// rationedFS fails the writes of compactions for which there is no space.
 type rationedFS struct {
 	vfs.FS
 	freeBytes func() int64
-	ration    atomic.Int64 // what may be written before room is called again
+	ration    atomic.Int64 // what may be written before space is called again
 }
 
 // compactionCategory is Pebble's category for writes made by a compaction.

@@ -74,7 +74,7 @@ func TestPiecesOfAGap(t *testing.T) {
 	}
 }
 
-// TestHeavyGapsStay fills a gap with more new keys than there is room for pieces.
+// TestHeavyGapsStay fills a gap with more new keys than there is space for pieces.
 func TestHeavyGapsStay(t *testing.T) {
 	l := gaps{limit: 4 << 10}
 	l.add(gap{Span: row.SpanOf("0/000000", "2/100000", false), savedAtLower: 300_000})

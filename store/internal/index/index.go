@@ -35,7 +35,7 @@ type Index struct {
 	db           *pebble.DB // eng.db
 	sizes        sizes
 	full         func()       // wakes the janitor, which calls Write
-	measureSpace func() Space // see Options.Room
+	measureSpace func() Space // see Options.Space
 	copies       copies
 
 	// writing is held while the rows of keys are being written or removed. A walk holds it for reading
@@ -255,7 +255,7 @@ const (
 )
 
 // FitBlocks tells the engine how many blocks are worth caching. The rows of the keys, and the indexes and filters of the
-// files, come first. Other blocks are of use only once the memory has lacked room for the values in use.
+// files, come first. Other blocks are of use only once the memory has lacked space for the values in use.
 func (x *Index) FitBlocks() {
 	x.mu.RLock()
 	keys := int64(x.mu.census.rows + x.mu.census.created)

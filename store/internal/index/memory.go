@@ -65,8 +65,8 @@ type place struct{ block, offset uint32 }
 //
 //	mod                                           8 bytes
 //	length of the key                             4 bytes
-//	length of the version | room for it           2 bytes each
-//	length of the value | room for it             4 bytes each
+//	length of the version | space for it           2 bytes each
+//	length of the value | space for it             4 bytes each
 //	flags                                         1 byte
 //	key | version, see row.Version.Append | value
 type record []byte
@@ -96,7 +96,7 @@ func newMemory(limit int) memory {
 
 func (m *memory) full() bool { return m.young.bytes >= m.limit }
 
-// hasSpace reports whether there is plenty of room: nothing has been dropped recently, or young is less than half full.
+// hasSpace reports whether there is plenty of space: nothing has been dropped recently, or young is less than half full.
 func (m *memory) hasSpace() bool {
 	return m.old.places == nil && !m.full() || m.young.bytes < m.limit/2
 }
@@ -150,7 +150,7 @@ func (m *memory) preload(n int, hash func(i int) uint64) {
 }
 
 // change records a change. It caches the value if that is in demand, or if there is
-// plenty of room. While the index is loaded, nothing can be dropped.
+// plenty of space. While the index is loaded, nothing can be dropped.
 func (m *memory) change(c *row.Change) {
 	key := []byte(c.Key)
 	s := m.spot(key)
@@ -262,7 +262,7 @@ func (m *memory) allocate(n int) []byte {
 	return b
 }
 
-// block returns a block that has room for n bytes.
+// block returns a block that has space for n bytes.
 func (m *memory) block(n int) []byte {
 	if last := len(m.free) - 1; last >= 0 && len(m.free[last]) >= n {
 		b := m.free[last]
@@ -275,7 +275,7 @@ func (m *memory) block(n int) []byte {
 	return make([]byte, max(n, min(m.limit/8, blockBytes)))
 }
 
-// tidy makes room if the memory is full or young has more than maxKeys keys, by dropping keys that have not been used
+// tidy makes space if the memory is full or young has more than maxKeys keys, by dropping keys that have not been used
 // recently. It also drops old if young contains nearly all of its keys. No record may be marked as changed when tidy
 // is called. The caller must free the returned blocks, preferably without holding a lock, because
 // this takes 50 ms for a gigabyte.

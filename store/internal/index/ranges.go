@@ -40,7 +40,7 @@ const (
 	spareRanges = 4096
 )
 
-// size returns about how much memory c takes, with the room that the garbage collector needs.
+// size returns about how much memory c takes, with the space that the garbage collector needs.
 func (c *cachedRange) size() int { return 2 * (112 + len(c.Lower) + len(c.Upper) + 12*cap(c.keys)) }
 
 // rangeSet holds the ranges of a generation, which are dropped with it. They refer to no older
@@ -161,7 +161,7 @@ func (m *memory) charge(s *rangeSet) {
 }
 
 // addRange caches c, and merges it with the ranges that it touches. It does not keep c.keys. Unless
-// c has been read again, it evicts no range, and leaves room for those that have.
+// c has been read again, it evicts no range, and leaves space for those that have.
 func (m *memory) addRange(c cachedRange, again bool) {
 	set := &m.young.ranges
 	if slices.ContainsFunc(c.keys, func(ref reference) bool { return ref.generation != m.young.number }) {

@@ -27,7 +27,7 @@ func (x *Index) Reclaim(ctx context.Context, part int) error {
 	if err := x.collect(ctx, part, math.MaxInt); err != nil || x.uncleared == nil {
 		return err
 	}
-	if err := x.removeCompacted(ctx); err != nil { // there may be room by now
+	if err := x.removeCompacted(ctx); err != nil { // there may be space by now
 		return err
 	}
 	return x.uncleared
@@ -82,7 +82,7 @@ func (x *Index) Collect(ctx context.Context) error {
 // collect takes steps until at most 1/part of the state is garbage, or the rest would take more
 // than mergeSteps steps of a merge.
 func (x *Index) collect(ctx context.Context, part, mergeSteps int) error {
-	if l := x.layout.Load(); part > UsualPart && x.merging() && x.merge.held > 0 && !x.space().held() { // the merge may be waiting for room
+	if l := x.layout.Load(); part > UsualPart && x.merging() && x.merge.held > 0 && !x.space().held() { // the merge may be waiting for space
 		if err := x.release(unpaced(ctx), l.Within(l.Merge.First, l.Merge.Next)); err != nil {
 			return err
 		}
@@ -164,7 +164,7 @@ func (x *Index) measureIfTight(ctx context.Context, p *piece, edge uint64, budge
 	return err
 }
 
-// mayRewrite applies the rule for room to a piece in place. Segments count bytes before
+// mayRewrite applies the rule for space to a piece in place. Segments count bytes before
 // compression, so it looks at the piece's own files before it refuses. tombstoneBytes is what the
 // deletion of its obsolete changes writes, as far as known.
 func (x *Index) mayRewrite(space Space, p *piece, tombstoneBytes int64) error {
@@ -245,7 +245,7 @@ func (x *Index) compactRemoved(ctx context.Context) error {
 	return nil
 }
 
-// prepareCompaction returns the ranges that compactRemoved must compact, if there is room for that.
+// prepareCompaction returns the ranges that compactRemoved must compact, if there is space for that.
 func (x *Index) prepareCompaction() ([][2][]byte, error) {
 	if err := x.eng.Flush(); err != nil {
 		return nil, err

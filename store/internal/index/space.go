@@ -67,7 +67,7 @@ func (r Space) outlasts(bytes int64) bool {
 
 // errNoSpace means that a step of garbage collection was skipped for lack of disk space. Smaller
 // steps may still fit.
-var errNoSpace = fmt.Errorf("%w: too little room", ErrPostponed)
+var errNoSpace = fmt.Errorf("%w: too little space", ErrPostponed)
 
 // mayFree returns an error if there is not enough space for garbage collection to copy so many
 // bytes.

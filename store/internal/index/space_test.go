@@ -12,7 +12,7 @@ func TestBudget(t *testing.T) {
 		tidy, free int64
 		why        string
 	}{
-		"enough room":              {Space{Quota: 100, Spare: 400, Free: 800}, 50, 700, "the disk is full"},
+		"enough space":             {Space{Quota: 100, Spare: 400, Free: 800}, 50, 700, "the disk is full"},
 		"over the quota":           {Space{Quota: -10, Spare: 400, Free: 800}, 0, 700, "the disk is full"},
 		"in the reserve":           {Space{Quota: 100, Spare: -10, Free: 80}, 0, 70, "the disk is full"},
 		"a backup, over the quota": {Space{Quota: -10, Spare: 400, Free: 800, Linked: true}, 0, 200, "a backup"},

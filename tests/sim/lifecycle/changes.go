@@ -19,7 +19,7 @@ func (s *site) deploy() {
 }
 
 // recreate deletes the deployment with its archive, and deploys it anew, as for each branch of a repository. A cluster is
-// founded only once, so its first moments would otherwise meet far fewer faults than the rest of its life.
+// bootstrapped only once, so its first moments would otherwise meet far fewer faults than the rest of its life.
 func (s *site) recreate() {
 	for range 2 + s.dice.intN(6) {
 		s.traps.disarm()

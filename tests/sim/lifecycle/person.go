@@ -53,7 +53,7 @@ func situations() []situation {
 			remedy: func(s *site, m *machine) { s.retire(keepThis, m.volume.seen.Health.Advice) },
 		},
 		{
-			name: "a founder that was replaced in the first moments",
+			name: "an initial member that was replaced in the first moments",
 			page: "known-issues.md#a-crash-in-a-stores-first-moments",
 			holds: func(s *site, m *machine) bool {
 				return s.shape == byList && s.spares > 0 && s.interrupted && !m.volume.whole && m.exitsWith(replkv.ErrRemoved)
@@ -61,7 +61,7 @@ func situations() []situation {
 			remedy: func(s *site, m *machine) { s.hit(destroyed, m) },
 		},
 		{
-			name:   "most founders were lost before the first commit",
+			name:   "most initial members were lost before the first commit",
 			page:   "known-issues.md#a-crash-in-a-stores-first-moments",
 			holds:  func(s *site, m *machine) bool { return s.lacksQuorum(m) && s.mishaps.crashed && s.nothingApplied() },
 			remedy: (*site).emptyAll,

@@ -29,7 +29,7 @@ type moment struct {
 
 var (
 	atStart     = moment{regexp.MustCompile(`^start`), 3, false}
-	atBootstrap = moment{regexp.MustCompile(`^log: (founded|new leader)`), 3, true}
+	atBootstrap = moment{regexp.MustCompile(`^log: (bootstrapped|new leader)`), 3, true}
 	moments     = []moment{
 		atStart,
 		atStart,

@@ -133,7 +133,7 @@ func newApp(t *testing.T) *app {
 	return a
 }
 
-// list makes the name stand for these replicas.
+// list makes the name resolve to these replicas.
 func (a *app) list(replicas []*replica) {
 	a.listed = replicas
 	var records strings.Builder
@@ -176,7 +176,7 @@ func (a *app) rollOut(signal syscall.Signal) {
 	finish()
 }
 
-// scaleUp starts replicas before the name stands for them, and waits until they are ready.
+// scaleUp starts replicas before the name resolves to them, and waits until they are ready.
 func (a *app) scaleUp(n int) {
 	var added []*replica
 	for range n {

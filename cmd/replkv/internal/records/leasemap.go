@@ -20,7 +20,7 @@ type leaseNote [3]int64
 //
 // The first leases stay in memory, and the others go to a temporary file. The file is a series of
 // hash tables, each twice as large as the one before. A lease is in the first table whose bucket
-// had room for it, so no entry ever moves.
+// had space for it, so no entry ever moves.
 type leaseMap struct {
 	memory map[kv.LeaseID]leaseNote
 	file   *os.File
