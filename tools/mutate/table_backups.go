@@ -5,14 +5,14 @@ var ofBackups = []mutant{
 	{
 		name: "a restored cluster continues right after the backup's revision",
 		file: "store/restore.go",
-		old:  "a.st.Revision += command.FoundingGap",
+		old:  "a.st.Revision += command.BootstrapGap",
 		new:  "a.st.Revision++",
 		by:   trial{pkg: "store", run: "^TestFirstRevision$", why: `format 3: revision 2,`},
 	},
 	{
 		name: "a restored cluster keeps the old cluster's ID",
 		file: "internal/member/datadir/identity.go",
-		old:  "cluster: foundedID(c.Token, c.First, source.Cluster, st)}",
+		old:  "cluster: bootstrapID(c.Token, c.First, source.Cluster, st)}",
 		new:  "cluster: source.Cluster}",
 		by:   trial{pkg: "tests/cluster", run: "^TestRestoreFromDifferentBackups$", why: `is not refused|stopped with`},
 	},

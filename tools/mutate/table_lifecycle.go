@@ -6,7 +6,7 @@ var ofLifecycles = []mutant{
 	{
 		name: "a member that joins during the last upload is left without a quorum",
 		file: "internal/member/membership/departure.go",
-		old:  "return g.settings.Restores && g.Stopping()",
+		old:  "return mgr.settings.Restores && mgr.Stopping()",
 		new:  "return false",
 		by:   trial{profile: "lifecycle", seed: 30, why: `stuck: unavailable: _ of _ voters answer`},
 	},
@@ -20,7 +20,7 @@ var ofLifecycles = []mutant{
 	{
 		name: "a write does not wait for the format",
 		file: "ready.go",
-		old:  "if db.group.CheckFormat() != nil {",
+		old:  "if db.members.CheckFormat() != nil {",
 		new:  "if false {",
 		by:   trial{pkg: "tests/cluster", run: "^TestNonvoterWaitsForTheFormat$", why: `got <nil>`},
 	},

@@ -110,7 +110,7 @@ var ofMembers = []mutant{
 	{
 		name: "a copy takes the ID of a member that answers",
 		file: "internal/member/membership/admission.go",
-		old:  "if !g.isGone(id) {",
+		old:  "if !mgr.isGone(id) {",
 		new:  "if false {",
 		by:   trial{pkg: "tests/cluster", run: "^TestTwinWaitsForSilence$", why: `another process has just answered|a write through|replkv: Set`},
 	},

@@ -5,8 +5,8 @@ var ofOwners = []mutant{
 	{
 		name: "a vote follows the candidate's address",
 		file: "transport/server.go",
-		old:  "if resp.Granted && s.t.cfg.CastVote != nil {",
-		new:  "if resp.Granted && s.t.cfg.CastVote == nil {",
+		old:  "if resp.Granted {",
+		new:  "if resp.Granted && s.t.member.Node == nil {",
 		by:   trial{profile: "elections", why: `term \d+ has two leaders`},
 	},
 	{

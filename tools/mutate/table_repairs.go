@@ -54,8 +54,8 @@ var ofRepairs = []mutant{
 	{
 		name: "a new replica is ready before its copy has been compared",
 		file: "internal/member/membership/firstcheck.go",
-		old:  "case g.cfg.Tried():",
-		new:  "case g.cfg.Tried() || s.Gate == autopilot.GateClosed:",
+		old:  "case mgr.cfg.FirstCheckDone():",
+		new:  "case mgr.cfg.FirstCheckDone() || s.Gate == autopilot.GateClosed:",
 		by:   trial{pkg: "tests/cluster", run: "^TestOnlyReadinessWaitsForTheComparison$", why: `has not been compared`},
 	},
 	{
@@ -67,9 +67,9 @@ var ofRepairs = []mutant{
 	},
 	{
 		name: "a member that waits for its repair stops appending",
-		file: "callbacks.go",
-		old:  "max(db.state.State().Index, db.fsm.skipped())",
-		new:  "db.state.State().Index",
+		file: "fsm.go",
+		old:  "max(f.dir.State.State().Index, f.skipped())",
+		new:  "f.dir.State.State().Index",
 		by:   trial{pkg: "tests/cluster", run: "^TestRefusingMemberKeepsQuorum$", why: `Set`},
 	},
 }
