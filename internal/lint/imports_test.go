@@ -30,23 +30,19 @@ type importRule struct {
 	only  []string
 }
 
+// importRules has what the floors do not say. floors_test.go checks those.
 var importRules = []importRule{
-	// The rooms of internal/. Imports point down this list, and docs/internals/architecture.md explains it.
 	{
-		why: "only the root may use upkeep, because every call must be correct without it; the commands and the page print its verdict",
+		why: "every call must be correct without upkeep; the status page only prints its verdict",
 		but: []string{".", "internal/upkeep", "statuspage"}, never: []string{"./internal/upkeep"},
 	},
 	{
-		why: "upkeep watches over the member, and knows neither the root nor remote clients",
-		in:  []string{"internal/upkeep"}, never: []string{".", "./internal/serve", "./internal/bridge"},
-	},
-	{
 		why: "serve gets the store as an interface",
-		in:  []string{"internal/serve"}, never: []string{".", "./store", "./transport", "./internal/bridge"},
+		in:  []string{"internal/serve"}, never: []string{"./store", "./transport"},
 	},
 	{
-		why: "a part of the member serves calls, wherever they come from",
-		in:  []string{"internal/member"}, never: []string{".", "./internal/serve"},
+		why: "the bridge leads from outside into a DB, so the parts of a member must not need it",
+		in:  []string{"internal/member", "internal/serve", "internal/upkeep"}, never: []string{"./internal/bridge"},
 	},
 	{
 		why: "the decisions about a member's condition must stay pure functions",
@@ -57,30 +53,16 @@ var importRules = []importRule{
 		in:  []string{"internal/member/autopilot"}, only: []string{"std", "./kv", "./internal/rpc/peerlist", "./internal/member/timeouts"},
 	},
 	{
-		why: "store and transport lie below the parts of a member",
-		in:  []string{"store", "transport"}, never: []string{".", "./internal/member", "./internal/serve"},
+		why: "base knows nothing of raft, gRPC or the state",
+		in:  []string{"internal/base"}, only: []string{"std", "./kv", "./internal/base", "golang.org/x/sys", "golang.org/x/text"},
 	},
-	{
-		why: "codec only encodes and decodes",
-		in:  []string{"internal/codec"}, reach: true,
-		never: []string{".", "./internal/member", "./internal/serve", "./internal/bridge", "./transport"},
-	},
-	{
-		why: "base knows nothing of raft or of the state",
-		in:  []string{"internal/base"}, only: []string{"std", "./kv", "./internal/base", grpcModule, "golang.org/x/sys", "golang.org/x/text"},
-	},
-	{
-		why: "the root and the store fill the bridge, so it must lie below both",
-		in:  []string{"internal/bridge"}, only: []string{"std", "./kv", "./store/disk", "./internal/base", "./internal/command", "./internal/bridge"},
-	},
-
 	{
 		why: "processes that do not embed the store also use kv, so it must not add dependencies",
-		in:  []string{"kv"}, only: []string{"std", "./kv", "./tuple", "./internal/base/capability", "./internal/base/hidden", "./internal/base/retry", "./internal/base/hint", "./internal/base/opkind", "./internal/base/jsonvalue", "./internal/base/sealed", "./internal/base/walk", "./internal/base/hint"},
+		in:  []string{"kv"}, reach: true, only: []string{"std", "./kv", "./tuple", "./internal/base"},
 	},
 	{
-		why: "kv imports these",
-		in:  []string{"tuple", "internal/base/capability", "internal/base/retry", "internal/base/hint", "internal/base/opkind", "internal/base/jsonvalue", "internal/base/sealed", "internal/base/walk", "internal/base/hint"}, only: []string{"std", "./internal/base/sealed"},
+		why: "queues and locks use kvimpl, so it must not add dependencies either",
+		in:  []string{"internal/kvimpl"}, reach: true, only: []string{"std", "./kv", "./tuple", "./internal/base"},
 	},
 	{
 		why: "a process that only has a client may encrypt, too",
@@ -102,11 +84,11 @@ var importRules = []importRule{
 	{
 		why: "a log store may use raft's interfaces, but neither the network nor the state machine",
 		in:  []string{"store/raftlog", "store/boltlog"}, reach: true,
-		never: []string{grpcModule, "./transport", "./api", "./internal/codec", "./internal/member", "./internal/serve", "./internal/upkeep", "./internal/bridge", "./internal/testkit"},
+		never: []string{grpcModule, "./transport", "./api", "./internal/command"},
 	},
 	{
-		why:   "only one directory may use the engine, so that it can be replaced; files of format 0 are Pebble's in any case, and so is the interface of a file system",
-		but:   []string{"store", "store/format0", "store/disk/shadow", "store/disk/pinned"},
+		why:   "only one directory may use the engine, so that it can be replaced",
+		but:   []string{"store"},
 		never: []string{pebbleModule},
 	},
 	{
@@ -116,7 +98,7 @@ var importRules = []importRule{
 	},
 	{
 		why: "only the store itself, its log and its transport may use raft",
-		but: []string{".", "internal/member/consensus", "internal/member/datadir", "internal/member/membership", "internal/upkeep/archiver/catalog", "internal/upkeep/archiver", "store/raftlog", "store/boltlog", "transport"}, never: []string{raftModule},
+		but: []string{".", "internal/member/consensus", "internal/member/datadir", "internal/member/membership", "internal/member/peer", "internal/upkeep/archiver", "store/raftlog", "store/boltlog", "transport"}, never: []string{raftModule},
 	},
 	{
 		why:   "only boltlog may import raft-boltdb, because applications may have a version that does not build with our raft",
@@ -131,15 +113,15 @@ var importRules = []importRule{
 	{
 		why: "a client must link neither the engine nor raft",
 		in:  []string{"client"}, reach: true,
-		only: []string{"std", "./client", "./kv", "./tuple", "./api", "./internal/rpc/wire", "./internal/base", grpcModule, "google.golang.org/protobuf", "google.golang.org/genproto", "golang.org/x/text"},
+		only: []string{"std", "./client", "./kv", "./tuple", "./api", "./internal/rpc", "./internal/kvimpl", "./internal/base", grpcModule, "google.golang.org/protobuf", "google.golang.org/genproto", "golang.org/x/text"},
 	},
 	{
 		why: "locks and elections must work with the embedded store and with package client",
-		in:  []string{"concurrency"}, only: []string{"std", "./kv", "./concurrency", "./internal/base/capability", "./internal/base/retry"},
+		in:  []string{"concurrency"}, only: []string{"std", "./kv", "./concurrency", "./internal/base/retry"},
 	},
 	{
 		why: "queues must work with the embedded store and with package client",
-		in:  []string{"queue"}, only: []string{"std", "./kv", "./concurrency", "./internal/base/capability", "./internal/base/retry", "./internal/base/walk", "./internal/kvimpl", "./internal/base/sealed", "./internal/base/hint", "./internal/base/hidden", "./internal/base/wait"},
+		in:  []string{"queue"}, only: []string{"std", "./kv", "./concurrency", "./internal/kvimpl", "./internal/base"},
 	},
 	{
 		why: "the transport must not interpret what it sends",
@@ -236,15 +218,11 @@ func TestImportsPlanted(t *testing.T) {
 	for _, c := range []struct{ dir, imports, want string }{
 		{"kv", "google.golang.org/grpc/codes", "package kv imports google.golang.org/grpc/codes"},
 		{"kv", module + "/internal/command", "package kv imports"},
-		{"internal/member/lease", module + "/internal/upkeep/integrity", "only the root may use upkeep"},
-		{"internal/upkeep/integrity", module, "upkeep watches over the member"},
+		{"internal/serve/service", module + "/internal/upkeep/integrity", "correct without upkeep"},
 		{"internal/serve/service", module + "/store", "serve gets the store"},
-		{"internal/member/lease", module + "/internal/serve/service", "a part of the member"},
+		{"internal/member/lease", module + "/internal/bridge", "the bridge leads from outside"},
 		{"internal/member/condition", module + "/store", "pure functions"},
-		{"transport", module + "/internal/member/session", "lie below the parts"},
-		{"internal/rpc/wire", module + "/internal/member/session", "codec only encodes"},
-		{"internal/base/wait", module + "/internal/command", "base knows nothing"},
-		{"internal/bridge", module + "/store", "must lie below both"},
+		{"internal/base/wait", grpcModule, "base knows nothing"},
 		{"store", raftModule, "package store imports " + raftModule},
 		{"store/disk", grpcModule, "package store/disk imports"},
 		{"store", module + "/helper", "imports " + raftModule + " through helper"},
