@@ -4,20 +4,20 @@ import (
 	"fmt"
 	"time"
 
-	place "github.com/replkv/replkv/internal/member/autopilot"
+	"github.com/replkv/replkv/internal/member/autopilot"
 	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/internal/rpc/peerlist"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/transport"
 )
 
-// discovery takes the steps that place.Next chooses. questions.go has those that only ask.
+// discovery takes the steps that autopilot.Next chooses. questions.go has those that only ask.
 type discovery struct {
 	mgr   *Manager
-	notes place.Notes
+	notes autopilot.Notes
 
 	// These belong to one round.
-	answers    place.Answers
+	answers    autopilot.Answers
 	identities map[string]transport.Identity // of answers.Peers, by their addresses
 	asked      [16]byte                      // the incarnation that answers.Inquiry is about
 
@@ -39,17 +39,17 @@ func (s *discovery) run() {
 	}
 }
 
-// round asks what place.Next needs to know, and takes one step.
+// round asks what autopilot.Next needs to know, and takes one step.
 func (s *discovery) round() {
-	s.answers, s.identities = place.Answers{Silent: map[string]string{}}, map[string]transport.Identity{}
+	s.answers, s.identities = autopilot.Answers{Silent: map[string]string{}}, map[string]transport.Identity{}
 	for s.mgr.cfg.Ctx.Err() == nil { // answers that the end of the member has cut short prove nothing
-		step, notes := place.Next(s.mgr.self(), s.notes, &s.answers)
+		step, notes := autopilot.Next(s.mgr.self(), s.notes, &s.answers)
 		if step.Action.Asks() {
 			s.ask(step)
 			continue
 		}
 		if notes.Sees != s.notes.Sees || s.answers.Inquiry != nil {
-			s.mgr.standing.change(func(st *place.Standing) {
+			s.mgr.standing.change(func(st *autopilot.Standing) {
 				st.Sees = notes.Sees
 				if s.answers.Inquiry != nil {
 					st.Suspected = notes.Suspected
@@ -65,54 +65,54 @@ func (s *discovery) round() {
 	}
 }
 
-func (s *discovery) take(step place.Step) {
+func (s *discovery) take(step autopilot.Step) {
 	mgr := s.mgr
 	var err error
 	switch step.Action {
-	case place.Wait:
+	case autopilot.Wait:
 		mgr.waitFor(step.Why)
-	case place.Promise:
+	case autopilot.Promise:
 		if err = mgr.cfg.Dir.Identity.SetLineage(step.Lineage); err == nil {
 			mgr.introduce()
 		}
-	case place.Bootstrap:
+	case autopilot.Bootstrap:
 		err = s.bootstrap(step.Voters)
-	case place.Restore:
+	case autopilot.Restore:
 		s.startRestore()
-	case place.BootstrapAlone:
+	case autopilot.BootstrapAlone:
 		err = s.bootstrapRestored()
-	case place.Join:
+	case autopilot.Join:
 		s.endRestore()
 		s.join(step.Addrs, step.Why)
-	case place.Rejoin:
+	case autopilot.Rejoin:
 		s.rejoin(step.Peers)
-	case place.Confirm:
+	case autopilot.Confirm:
 		if id := mgr.cfg.Dir.Identity; !id.Settled() {
 			if err = id.Settle(); err == nil {
 				s.confirm()
 			}
 		}
-	case place.Introduce:
+	case autopilot.Introduce:
 		for _, p := range step.Peers {
 			mgr.ask(p.ID, p.At)
 		}
-	case place.Trust, place.Abstain:
-		mgr.standing.change(func(st *place.Standing) { st.Doubt = step.Why })
-	case place.Leave:
+	case autopilot.Trust, autopilot.Abstain:
+		mgr.standing.change(func(st *autopilot.Standing) { st.Doubt = step.Why })
+	case autopilot.Leave:
 		mgr.expel(s.asked, step.Why)
-	case place.Retire:
+	case autopilot.Retire:
 		mgr.refuse(step.Why)
-	case place.Stop:
+	case autopilot.Stop:
 		err = step.Why
-	case place.Abandon:
+	case autopilot.Abandon:
 		err = step.Why
 		if failed := mgr.cfg.Dir.Abandon(); failed != nil {
 			err = fmt.Errorf("%w: %w", err, failed)
 		}
-	case place.CheckGate:
+	case autopilot.CheckGate:
 		mgr.gate.check(mgr.cfg.Ctx)
-	case place.ReportOthers:
-		mgr.standing.change(func(st *place.Standing) { st.Foreign = step.Why })
+	case autopilot.ReportOthers:
+		mgr.standing.change(func(st *autopilot.Standing) { st.Foreign = step.Why })
 		mgr.cfg.Failing.Report("replicas belong to different histories", step.Why)
 	}
 	if err != nil && mgr.cfg.Ctx.Err() == nil {
@@ -121,13 +121,13 @@ func (s *discovery) take(step place.Step) {
 }
 
 func (s *discovery) confirm() {
-	s.mgr.standing.change(func(st *place.Standing) { st.Unconfirmed = "" })
+	s.mgr.standing.change(func(st *autopilot.Standing) { st.Unconfirmed = "" })
 }
 
 // bootstrap makes this member an initial member. One from a name may vote at once; see datadir.Dir.BootstrapPromised.
 func (s *discovery) bootstrap(voters []kv.Member) (err error) {
 	mgr := s.mgr
-	if mgr.settings.Search == place.ByList {
+	if mgr.settings.Search == autopilot.ByList {
 		err = mgr.cfg.Dir.Bootstrap(mgr.cfg.Node.Bootstrap)
 	} else if err = mgr.cfg.Dir.BootstrapPromised(voters, mgr.cfg.Node.Bootstrap); err == nil {
 		s.confirm()
@@ -149,6 +149,6 @@ func (s *discovery) bootstrapped() {
 
 // waitFor records why this member belongs to no cluster yet, or nil once it does.
 func (mgr *Manager) waitFor(why error) {
-	mgr.standing.change(func(s *place.Standing) { s.Waits = why })
+	mgr.standing.change(func(s *autopilot.Standing) { s.Waits = why })
 	mgr.cfg.Failing.ReportWait("this member belongs to no cluster yet", why)
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/replkv/replkv/internal/base/busy"
 	"github.com/replkv/replkv/internal/base/failing"
 	"github.com/replkv/replkv/internal/base/wait"
-	place "github.com/replkv/replkv/internal/member/autopilot"
+	"github.com/replkv/replkv/internal/member/autopilot"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/internal/member/datadir"
 	"github.com/replkv/replkv/internal/member/timeouts"
@@ -83,7 +83,7 @@ type Config struct {
 // Manager is this member's view of the cluster.
 type Manager struct {
 	cfg         Config
-	settings    place.Settings
+	settings    autopilot.Settings
 	standing    standing
 	peers       *tracker.Table
 	members     *members
@@ -122,8 +122,8 @@ func New(cfg Config) *Manager {
 	return mgr
 }
 
-func (c *Config) settings() place.Settings {
-	s := place.Settings{
+func (c *Config) settings() autopilot.Settings {
+	s := autopilot.Settings{
 		ID:              c.ID,
 		List:            c.First,
 		Join:            c.Join,
@@ -134,9 +134,9 @@ func (c *Config) settings() place.Settings {
 		ReplaceAfter:    c.replaceAfter(),
 	}
 	if c.Names != nil {
-		s.Search = place.ByName
+		s.Search = autopilot.ByName
 	} else if c.Wait {
-		s.Search = place.ByList
+		s.Search = autopilot.ByList
 	}
 	return s
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/replkv/replkv/internal/base/wait"
-	place "github.com/replkv/replkv/internal/member/autopilot"
+	"github.com/replkv/replkv/internal/member/autopilot"
 	"github.com/replkv/replkv/internal/member/consensus"
 	"github.com/replkv/replkv/internal/member/timeouts"
 	"github.com/replkv/replkv/internal/rpc/peerlist"
@@ -19,7 +19,7 @@ import (
 )
 
 // promoter runs on the leader. It updates the configuration when members have new addresses, and makes the
-// changes that place.NextChange chooses.
+// changes that autopilot.NextChange chooses.
 type promoter struct {
 	mgr    *Manager
 	failed map[string]error // in the current round, by the kind of work
@@ -69,7 +69,7 @@ func (s *promoter) round() {
 	}
 	rows := s.mgr.rows(table)
 	s.markUnlisted(table, rows)
-	if c := place.NextChange(rows, s.mgr.Wanted()); c != (place.Change{}) {
+	if c := autopilot.NextChange(rows, s.mgr.Wanted()); c != (autopilot.Change{}) {
 		s.make(table, c)
 	} else {
 		s.avoidLeading(table)
@@ -78,10 +78,10 @@ func (s *promoter) round() {
 
 // markUnlisted looks the name up, if a voter is gone whose vote a spare could take. An answer counts only if it has the
 // leader's own address.
-func (s *promoter) markUnlisted(table kv.Membership, rows place.Table) {
+func (s *promoter) markUnlisted(table kv.Membership, rows autopilot.Table) {
 	mgr := s.mgr
-	if !mgr.environment.named() || !slices.ContainsFunc(rows, func(r place.Row) bool { return r.Voter && r.Gone && !r.Silent }) ||
-		!slices.ContainsFunc(rows, func(r place.Row) bool { return r.Spare && r.Unready == "" }) {
+	if !mgr.environment.named() || !slices.ContainsFunc(rows, func(r autopilot.Row) bool { return r.Voter && r.Gone && !r.Silent }) ||
+		!slices.ContainsFunc(rows, func(r autopilot.Row) bool { return r.Spare && r.Unready == "" }) {
 		return
 	}
 	if addrs, err := mgr.environment.lookUp(mgr.cfg.Ctx); err == nil && slices.Contains(addrs, mgr.Addr()) {
@@ -91,33 +91,33 @@ func (s *promoter) markUnlisted(table kv.Membership, rows place.Table) {
 	}
 }
 
-func (s *promoter) make(table kv.Membership, c place.Change) {
+func (s *promoter) make(table kv.Membership, c autopilot.Change) {
 	m, what, level, done, peer := s.mgr.members, notKept, slog.LevelInfo, "", c.ID
 	if c.Replaces != "" {
 		what, level = notReplaced, slog.LevelWarn
-	} else if c.Kind == place.PromoteJoiner {
+	} else if c.Kind == autopilot.PromoteJoiner {
 		what = notPromoted
 	}
 	s.carryOut(table, what, c.ID, func(ctx context.Context) (after kv.Membership, err error) {
 		switch c.Kind {
-		case place.PromoteJoiner, place.PromoteSpare:
+		case autopilot.PromoteJoiner, autopilot.PromoteSpare:
 			done = map[string]string{notKept: "promoted a spare", notReplaced: "promoted a spare to replace a silent voter", notPromoted: "member has caught up and is now a voter"}[what]
 			after, err = m.promote(ctx, table, c.ID)
-		case place.Demote:
+		case autopilot.Demote:
 			done = "made a voter a spare"
 			if c.ID == s.mgr.cfg.ID {
 				done, err = "handed over the leadership, to become a spare", m.transfer(ctx, table, "")
 			} else {
 				after, err = m.demote(ctx, table, c.ID)
 			}
-		case place.RemoveSpare:
+		case autopilot.RemoveSpare:
 			done = "removed a silent spare"
 			after, err = m.remove(ctx, table, c.ID, false)
-		case place.RecordPlan:
+		case autopilot.RecordPlan:
 			err = m.markSpare(ctx, c.ID, c.Replaces)
-		case place.DropPlan:
+		case autopilot.DropPlan:
 			err = m.markSpare(ctx, c.ID, "")
-		case place.RemoveReplaced:
+		case autopilot.RemoveReplaced:
 			done, peer = "removed a silent voter, which a spare has replaced", c.Replaces
 			after, err = m.remove(ctx, table, c.Replaces, true)
 		}
