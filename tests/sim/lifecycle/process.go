@@ -3,13 +3,11 @@ package lifecycle
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,7 +16,6 @@ import (
 
 	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/internal/bridge/hook"
-	"github.com/replkv/replkv/internal/testkit/cluster"
 	"github.com/replkv/replkv/store/disk"
 	"github.com/replkv/replkv/store/disk/faultfs"
 	"github.com/replkv/replkv/transport/memnet"
@@ -108,58 +105,6 @@ func (s *site) start(m *machine) {
 	s.processes.add(p)
 	d := s.noise.fork()
 	s.jobs.Go(func() { p.run(cfg, d) })
-}
-
-func (s *site) configure(p *process, m *machine) replkv.Config {
-	cfg := replkv.Config{
-		Dir:         m.volume.dir,
-		Archive:     s.archive,
-		AutoUpgrade: s.autoUpgrade,
-		CacheBytes:  cacheBytes,
-		Logger:      slog.New(watchedLog{s.Log(m.id), p}),
-	}
-	cfg.Archive.Bucket = link{s.provider, p}
-	edges := edgesOf(m, p.fs)
-	if s.sizedDisks {
-		edges.FS = sizedFS{p.fs, m.volume}
-	}
-	if s.shortLog {
-		cfg.SnapshotLogBytes = 8 << 10
-		cfg.TrailingLogBytes = 1 << 10
-		edges.TrailingLogs = 32
-	}
-	if s.clustered() {
-		p.host = m.host
-		s.net.Revive(m.host)
-		listener, err := s.net.Listen(m.addr())
-		if err != nil {
-			s.abort("a member cannot listen", "%s: %v", m.id, err)
-		}
-		cfg.ID = m.id
-		cfg.Listener = listener
-		cfg.Dial = p.dial
-		cfg.Voters = s.voters
-		cfg.Secret = secret
-	}
-	switch s.shape {
-	case byList:
-		cfg.Peers = s.peers
-	case byName:
-		cfg.Join = []string{cluster.Name}
-		edges.Names = s.net.names.For(m.addr())
-	}
-	return hook.WithEdges(cfg, edges)
-}
-
-// Small caches and log files save CPU time.
-const cacheBytes, segmentBytes = 4 << 20, 32 << 10
-
-func edgesOf(m *machine, fs disk.FS) hook.Edges {
-	return hook.Edges{
-		FS:           fs,
-		SegmentBytes: segmentBytes,
-		ServedFormat: m.format,
-	}
 }
 
 func (p *process) dial(ctx context.Context, addr string) (net.Conn, error) {
@@ -343,32 +288,4 @@ func (r *roster) running() []*process {
 	defer r.mu.Unlock()
 	r.all = slices.DeleteFunc(r.all, (*process).dead)
 	return slices.Clone(r.all)
-}
-
-// watchedLog makes each line of a process's log an event.
-type watchedLog struct {
-	slog.Handler
-	p *process
-}
-
-func (l watchedLog) Enabled(_ context.Context, level slog.Level) bool { return level >= slog.LevelInfo }
-
-func (l watchedLog) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return watchedLog{l.Handler.WithAttrs(attrs), l.p}
-}
-
-func (l watchedLog) Handle(ctx context.Context, r slog.Record) error {
-	if l.p.dead() {
-		return nil
-	}
-	err, s := l.Handler.Handle(ctx, r), l.p.site
-	switch {
-	case strings.Contains(r.Message, "archive may lack writes"):
-		l.p.warned.Store(true)
-	case r.Message == "restored from the archive":
-		s.Count(countRestores)
-		s.Note("%s has restored the archive", l.p.id)
-	}
-	s.notice(l.p, "log: "+r.Message)
-	return err
 }
