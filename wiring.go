@@ -121,7 +121,7 @@ func (db *DB) openDir() (*datadir.Dir, error) {
 	return datadir.Open(c)
 }
 
-// newTransport creates what carries messages between members. It gets no request before its service is
+// newTransport creates the transport, which carries messages between members. It gets no request before its service is
 // registered, which happens after raft has started.
 func (db *DB) newTransport() (*transport.Transport, error) {
 	id := db.dir.Identity.Recorded()
@@ -216,7 +216,7 @@ func (db *DB) newHandler() *peer.Handler {
 	return peer.NewHandler(db.members, db.node, db.leases, write.MaxBatchBytes)
 }
 
-// newNode creates what runs raft. Its Start receives three later parts: the FSM to apply entries,
+// newNode creates the raft node. Its Start receives three later parts: the FSM to apply entries,
 // the manager of the members to decide whether this member may vote, and the observer.
 func (db *DB) newNode() *consensus.Node {
 	return consensus.New(consensus.Config{
@@ -247,7 +247,7 @@ func (db *DB) newNode() *consensus.Node {
 	})
 }
 
-// newMembers creates what tracks and changes the cluster's members.
+// newMembers creates the manager of the cluster's members.
 func (db *DB) newMembers() *membership.Manager {
 	return membership.New(membership.Config{
 		ID:              db.cfg.ID,
@@ -331,7 +331,7 @@ func (db *DB) newAutoRestore() *membership.AutoRestore {
 	}
 }
 
-// newCalls creates what gives calls their deadlines and errors.
+// newCalls creates the source of deadlines and errors for calls.
 func (db *DB) newCalls() *call.Calls {
 	alone := db.cfg.Addr == ""
 	return call.New(db.serving, db.cfg.RequestTimeout, alone, leaders{
@@ -343,7 +343,7 @@ func (db *DB) newCalls() *call.Calls {
 	})
 }
 
-// newReads creates what serves Get and Scan.
+// newReads creates the reader, which serves Get and Scan.
 func (db *DB) newReads() *read.Reader {
 	return read.New(read.Config{
 		ElectionTimeout: db.cfg.ElectionTimeout,
@@ -360,7 +360,7 @@ func (db *DB) newReads() *read.Reader {
 	})
 }
 
-// newQuota creates what refuses writes above the quota, or on a nearly full disk.
+// newQuota creates the quota, which refuses writes above the quota, or on a nearly full disk.
 func (db *DB) newQuota() *quota.Quota {
 	return quota.New(quota.Config{
 		Bytes:         db.cfg.QuotaBytes,
@@ -381,7 +381,7 @@ func (db *DB) newQuota() *quota.Quota {
 	})
 }
 
-// newLeases creates what renews and ends leases.
+// newLeases creates the part that renews and ends leases.
 func (db *DB) newLeases() *lease.Leases {
 	return lease.NewLeases(lease.Config{
 		Node:       db.node,
@@ -397,7 +397,7 @@ func (db *DB) newLeases() *lease.Leases {
 	})
 }
 
-// newSession creates what combines this member's writes into batches, and commits each batch once.
+// newSession creates the session, which combines this member's writes into batches, and commits each batch once.
 func (db *DB) newSession() *session.Writer {
 	return session.New(session.Config{
 		MaxQueued:   db.cfg.MaxInFlightBytes,
@@ -411,7 +411,7 @@ func (db *DB) newSession() *session.Writer {
 	})
 }
 
-// newWriter creates what checks the writes of callers and clients, and may refuse or delay them.
+// newWriter creates the writer, which checks the writes of callers and clients, and may refuse or delay them.
 func (db *DB) newWriter() *write.Writer {
 	return write.New(write.Config{
 		Limits:      db.cfg.writeLimits(),
@@ -429,7 +429,7 @@ func (db *DB) newWriter() *write.Writer {
 	})
 }
 
-// newWatches creates what serves Watch.
+// newWatches creates the hub, which serves Watch.
 func (db *DB) newWatches() *watch.Hub {
 	return watch.NewHub(history{db.dir, db.diskFailed}, watch.Limits{
 		Watchers:     db.cfg.MaxWatches,
@@ -438,7 +438,7 @@ func (db *DB) newWatches() *watch.Hub {
 	})
 }
 
-// newUploader creates what writes the archive. It returns nil if the member has none.
+// newUploader creates the uploader, which writes the archive. It returns nil if the member has none.
 func (db *DB) newUploader(start archiveStart) *archiver.Uploader {
 	if db.cfg.Archive.Bucket == nil {
 		return nil
@@ -479,7 +479,7 @@ func (db *DB) newUploader(start archiveStart) *archiver.Uploader {
 	})
 }
 
-// newFSM creates what applies raft's entries to the state, and sends and installs snapshots.
+// newFSM creates raft's FSM, which applies raft's entries to the state, and sends and installs snapshots.
 func (db *DB) newFSM(demand *transfer.Demand) *fsm {
 	var logBytes int64
 	if first, err := db.dir.Log.FirstIndex(); err == nil {
@@ -511,7 +511,7 @@ func (db *DB) newFSM(demand *transfer.Demand) *fsm {
 	}
 }
 
-// newChecker creates what scrubs the state, compares it with those of the other members, and repairs it.
+// newChecker creates the checker, which scrubs the state, compares it with those of the other members, and repairs it.
 func (db *DB) newChecker(demand *transfer.Demand) *integrity.Checker {
 	return integrity.New(integrity.Config{
 		ID:              db.cfg.ID,
@@ -534,7 +534,7 @@ func (db *DB) newChecker(demand *transfer.Demand) *integrity.Checker {
 	})
 }
 
-// newObserver creates what tells these parts of the node's elections, followers and stalls.
+// newObserver creates the observer, which tells these parts of the node's elections, followers and stalls.
 func (db *DB) newObserver() observer {
 	return observer{
 		members: db.members,

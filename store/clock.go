@@ -2,7 +2,7 @@ package store
 
 import "github.com/replkv/replkv/internal/command"
 
-// This file applies the times in an envelope. Package command explains them.
+// This file applies the times in an envelope. command.Clock explains them.
 
 // advanceClock must be called before the entry's term becomes the CommandTerm.
 func (a *applier) advanceClock(env *command.Envelope, term uint64) {

@@ -16,7 +16,7 @@ type database struct {
 	index  *index.Index
 	origin origin
 	memos  atomic.Int64 // how often the memo has been saved
-	step   int64        // the disk.Step of a disk that is smaller than those with the full reserve, or 0
+	step   int64        // the unit for the sizes of memtables and compactions on a disk below 2 GiB; 0 on larger disks
 	// state is the state as of the newest committed batch. The index's lock guards it: it changes
 	// only in the callback of Publish, and views read it in the callback of Admit.
 	state State

@@ -1,5 +1,6 @@
-// Package inventory recognizes queues and indexed tables by their keys, for the command and the
-// status page.
+// Package inventory recognizes queues and indexed tables by their keys. The store keeps no list of
+// them, because they are only conventions of packages queue and kv. The command and the status page
+// call it to list them, and to explain a key. It only reads, and works on any kv.KV.
 package inventory
 
 import (

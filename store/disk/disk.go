@@ -1,6 +1,11 @@
-// Package disk contains the few file operations that replkv needs outside of its engines. They work
-// on any file system, so that tests can use their own. Once an operation has returned nil, its
-// effect is durable.
+// Package disk has what replkv needs of a file system, beyond its engines. The state, the raft log
+// and package datadir call it. It works on any [FS], so that tests can use their own.
+//
+//   - File operations (disk.go). Once one has returned nil, its effect is durable.
+//   - Free space: what limits a disk (limits.go), and how much of it must stay free (reserve.go).
+//   - Additions to Pebble: a scheduler of compactions (scheduler.go), and a fast check for damaged
+//     blocks (blocksum.go).
+//   - A file system in memory that can crash, for tests (mem.go).
 package disk
 
 import (

@@ -1,6 +1,8 @@
 // Package leasetable keeps the leases of a state in memory, in a packed form without pointers. The
 // state writes the table, and the leader's timers read it, so that a member holds each lease once.
 // It also describes the leases that are only on disk.
+//
+// Package store is the only writer, and changes the table in Apply. Packages lease and consensus read it.
 package leasetable
 
 import (

@@ -3,6 +3,8 @@
 // While the log keeps up, a line is written before its call returns, so even a crash loses none.
 // Otherwise, lines wait in memory, in their order. A goroutine exists only while there are lines to
 // write.
+//
+// The root package wraps Config.Logger with it, and the commands wrap their standard error.
 package asynclog
 
 import (

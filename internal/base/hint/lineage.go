@@ -7,7 +7,7 @@ import (
 
 // This file lets a series of calls notice that another store has taken a client's address.
 // The same revision means something else there. A lineage is the random ID of a store's history.
-// The package also notices when an older copy of the same store may have taken the address.
+// It also notices when an older copy of the same store may have taken the address.
 
 // Lineages follows the lineages in the responses to a series of calls. The zero value is ready to
 // use, and it is safe for concurrent use.

@@ -1,4 +1,6 @@
-// Package version names the version of replkv that is built into the running program.
+// Package version reads the running program's build information: the version of replkv, and whether
+// raft and Pebble have the versions that replkv is tested with. The root package logs both and tells
+// its peers the first, and the commands print it.
 package version
 
 import (

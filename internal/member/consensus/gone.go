@@ -18,7 +18,7 @@ import (
 )
 
 // goneWatch replaces a leader whose process has ended, without waiting for a timeout. Package
-// campaign decides.
+// election decides.
 //
 // Invariant: it only chooses when an election begins, which cannot affect raft's safety.
 //

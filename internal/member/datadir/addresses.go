@@ -10,7 +10,7 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// This file keeps the members' addresses until the state has them. It shares the file initialMembersName
+// This file keeps the members' addresses until the state has them. It shares the file "founders"
 // with Dir.BootstrapPromised, because earlier releases would leave any other file behind when they
 // empty a directory, and then refuse that directory.
 

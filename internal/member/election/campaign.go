@@ -5,7 +5,7 @@
 //   - The leader is silent. Its followers give it up after a timeout, and ask each other for
 //     pre-votes. If two ask at the same time, a fixed order lets one go first. Otherwise both would
 //     pass, and split the vote.
-//   - The leader is gone: its machine refuses connections, or it has started again. The followers
+//   - The leader is gone, which allows a fast failover: its machine refuses connections, or it has started again. The followers
 //     compare their logs, and campaign in the order of their ranks, without a timeout or a
 //     pre-vote. If that election fails, they rank again.
 //   - The only voter starts.

@@ -12,7 +12,7 @@
 // Both engines propose their work in rounds. A round takes at most one raft entry, and its size is
 // limited, so that writes continue while many leases expire. Its work is the number of its leases,
 // plus the keys that it deletes. The log measures leases in running time, which includes the
-// downtime that counts against keys with a TTL (see package command).
+// downtime that counts against keys with a TTL (see command.Clock).
 //
 // # Requests
 //

@@ -4,6 +4,9 @@
 // member, it discovers the other members, joins the cluster, and keeps the member's standing. On
 // the leader, it adds, promotes, moves and removes members, one change at a time, raises the
 // format, and names the history.
+//
+// Each DB has one [Manager]. The transport asks it whether a peer may call, and package peer passes it
+// the requests to join or change the cluster.
 package membership
 
 import (

@@ -25,12 +25,12 @@ type AutoRestore struct {
 	// and has left none.
 	Used func(context.Context) (bool, error)
 	// Restore returns the result of datadir.Dir.Prepare, or nil if the archive has no data. It
-	// tells why it takes long. It fails only if ctx is done, or if the member must stop.
+	// calls waits with the reason for each delay. It fails only if ctx is done, or if the member must stop.
 	Restore func(ctx context.Context, waits func(error)) (*store.Store, error)
 	// Install makes raft begin with that state.
 	Install func(*store.Store) error
 	// CheckNotReplaced fails unless the archive shows that no restore has replaced this member's cluster.
-	// It returns until when none can.
+	// Otherwise it returns the earliest time at which another cluster could be restored.
 	CheckNotReplaced func(context.Context) (time.Time, error)
 }
 

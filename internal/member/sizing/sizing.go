@@ -1,6 +1,7 @@
 // Package sizing derives the default sizes of a member's caches and queues from the memory that is
 // left for the store. A smaller size only costs time. But a watch that overflows its queue reads
-// the history, which must still exist.
+// the history, which must still exist. The root package asks it when it creates the parts, and the
+// commands ask it for the limit of their heap.
 //
 // # What takes memory
 //

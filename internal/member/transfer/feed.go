@@ -1,5 +1,9 @@
-// Package transfer reads the state for followers and backups at a limited rate, and receives it on a follower. It also retains the log
-// entries that a follower needs after a snapshot.
+// Package transfer moves a whole state between members. It reads the state for followers, repairs and
+// backups at a limited rate, so that callers keep their share of the disk, and receives it on a
+// follower. The snapshot store in the root package and package integrity call it.
+//
+// It also retains the log entries that a follower needs after a snapshot (see [Feeds]). Otherwise a
+// slow follower would need one snapshot after another.
 package transfer
 
 import (

@@ -5,6 +5,8 @@
 // replkv-etcd adds the attribute user. For each caller, the same message is logged at most 30 times
 // a minute, except for admin events and replkv's backups. Callers without a verified certificate
 // share one such limit. On the application's own server, failed handshakes are not logged.
+//
+// Each DB has one [Log]. Its services, its parts and the module etcd write to it.
 package audit
 
 import (

@@ -2,6 +2,9 @@
 // addresses, or to several addresses of which only one is right. reason.go finds out why a
 // connection has failed, listen.go waits for a machine's own address, mount.go checks the servers
 // that accept connections, and systemd.go sends to the service manager.
+//
+// Packages transport and client dial with it. Membership, the health status and the commands use its
+// reasons to explain a failure.
 package dial
 
 import (

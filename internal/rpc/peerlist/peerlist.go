@@ -1,5 +1,8 @@
 // Package peerlist reads a list of members that is the same on every machine, and finds the entry
 // of this machine in it.
+//
+// It also has the rules for a valid ID and address. The root package applies it to Config.Peers, the
+// commands to their flags, and package membership to each member that is added.
 package peerlist
 
 import (

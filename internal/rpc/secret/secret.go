@@ -10,6 +10,9 @@
 // certificates for ServerName, and is the only one in ca.crt. The other signs the clients'
 // certificates. Members accept neither between themselves, so a client cannot pose as a member.
 // These chains use ECDSA P-256, because many builds of gRPC do not support Ed25519.
+//
+// Members, clients and the commands all use this package. What it derives from a secret must never
+// change, because different releases must accept each other.
 package secret
 
 import (

@@ -1,6 +1,8 @@
-// Package wire sends the errors in package kv over gRPC. It converts them to a gRPC code and a
-// replkv.v1.ErrorDetail, from which the receiver restores the cause, the operation, the outcome and
-// the leader.
+// Package wire has what both ends of a gRPC call must agree on, and the buffers of their codecs.
+// Packages transport and client use it, and so do the services that answer them.
+//
+// It sends the errors in package kv as a gRPC code and a replkv.v1.ErrorDetail, from which the
+// receiver restores the cause, the operation, the outcome and the leader.
 //
 // Invariant: the outcome of a write never becomes more certain on the way. An error without a
 // detail has an unknown outcome. The only exception is UNIMPLEMENTED, which means that no server

@@ -1,6 +1,7 @@
 // Package budget is the semaphore that limits the memory of large values on their way from and to
-// remote clients, over HTTP and over gRPC. Space is a number of bytes, and a Hold is one transfer's
-// share of them.
+// remote clients, over HTTP and over gRPC. A Semaphore hands out space, which is a number of bytes,
+// and a Hold is one transfer's share of it. Packages netlimit, service and web call it. Uploads and
+// answers have separate semaphores.
 //
 // An upload waits for space before its bytes are read. The size of an answer is known only after the
 // read, so an answer that finds no space is dropped, and read again once there is some.

@@ -6,6 +6,8 @@
 // whole range that contains them. A function may expect only single keys in a Set or a keep-alive,
 // and misjudge a range there. So it must also allow a DeleteRange of that range, which shows that the
 // caller could delete these keys anyway.
+//
+// Package service calls it for remote clients, and the bridge for the module etcd.
 package leasekeys
 
 import (

@@ -148,8 +148,8 @@ func (w *writer) sweepLivenessMarkers(ctx context.Context) {
 	}
 }
 
-// CheckNotReplaced fails unless no restore has replaced this cluster, and returns until when none
-// can. It relies on the same order as checkNotSuperseded.
+// CheckNotReplaced fails if a restore may have replaced this cluster. Otherwise it returns the
+// earliest time at which another cluster could be restored. It relies on the same order as checkNotSuperseded.
 func (u *Uploader) CheckNotReplaced(ctx context.Context) (until time.Time, err error) {
 	if err := u.checkOwnerRecords(ctx); err != nil { // a cluster that has been replaced must leave no marker
 		return until, err

@@ -1,6 +1,8 @@
 // Package pinned keeps an open store from changing the files of another one. The engines use paths,
 // so after the store's directory has been deleted or renamed, they would reach whichever directory
 // takes its place.
+//
+// Package datadir gives this file system to the state and the log of a store on a real disk.
 package pinned
 
 import (

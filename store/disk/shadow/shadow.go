@@ -1,4 +1,6 @@
-// Package shadow lets a reader open the directory of a stopped store without changing a file.
+// Package shadow lets a reader open the directory of a stopped store without changing a file. The
+// engines write when they open, for example to recover from a crash. So package datadir gives them
+// this file system, which reads the directory and keeps all changes in memory.
 package shadow
 
 import (

@@ -1,6 +1,6 @@
 // Package catalog makes the decisions about a backup archive: which objects a restore reads, when a
 // new full backup is due, and what retention deletes. It does no I/O and reads no clock. Package
-// timeline lists the bucket, passes the listings in, and acts on the results.
+// archiver lists the bucket, passes the listings in, and acts on the results.
 // docs/internals/archive.md has the design and the stored format.
 //
 // # Terms
