@@ -32,7 +32,7 @@ func situations() []situation {
 	return []situation{
 		{
 			name: "a kill before an unused archive has its first base",
-			page: "known-issues.md#a-crash-in-a-stores-first-moments",
+			page: "known-issues.md#no-store-starts-with-a-new-archive",
 			holds: func(s *site, m *machine) bool {
 				return s.interrupted && !s.ledger.anyArchived() && allowEmpty.MatchString(m.trouble())
 			},
@@ -54,7 +54,7 @@ func situations() []situation {
 		},
 		{
 			name: "an initial member that was replaced in the first moments",
-			page: "known-issues.md#a-crash-in-a-stores-first-moments",
+			page: "known-issues.md#an-initial-member-stops-with-errremoved",
 			holds: func(s *site, m *machine) bool {
 				return s.shape == byList && s.spares > 0 && s.interrupted && !m.volume.whole && m.exitsWith(replkv.ErrRemoved)
 			},
@@ -62,7 +62,7 @@ func situations() []situation {
 		},
 		{
 			name:   "most initial members were lost before the first commit",
-			page:   "known-issues.md#a-crash-in-a-stores-first-moments",
+			page:   "known-issues.md#a-new-cluster-keeps-waiting-for-its-members",
 			holds:  func(s *site, m *machine) bool { return s.lacksQuorum(m) && s.mishaps.crashed && s.nothingApplied() },
 			remedy: (*site).emptyAll,
 		},
@@ -92,13 +92,13 @@ func situations() []situation {
 		},
 		{
 			name:   "all pods were deleted, and old ones died after a new one had joined",
-			page:   "known-issues.md#stopping-a-cluster-without-disks",
+			page:   "known-issues.md#a-cluster-without-disks-does-not-restore-itself",
 			holds:  func(s *site, m *machine) bool { return s.lacksQuorum(m) && s.mishaps.deleted && s.mishaps.crashed },
 			remedy: (*site).replaceCluster,
 		},
 		{
 			name:   "stopping members were cut off before they had handed over",
-			page:   "known-issues.md#stopping-a-cluster-without-disks",
+			page:   "known-issues.md#a-cluster-without-disks-does-not-restore-itself",
 			holds:  func(s *site, m *machine) bool { return s.lacksQuorum(m) && s.mishaps.cutStop && !s.mishaps.crashed },
 			remedy: (*site).replaceCluster,
 		},
