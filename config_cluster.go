@@ -111,7 +111,7 @@ func (c *Config) waits() bool { return len(c.InitialCluster) > 1 && !c.bootstrap
 // start an empty cluster if it lost its directory. That is not so with neither a list nor Join,
 // because Open then refuses an empty directory.
 func (c *Config) staysAlone() bool {
-	return len(c.InitialCluster) == 1 && !c.bootstrapRules().FirstMemberAdmits
+	return len(c.InitialCluster) == 1 && !c.bootstrapRules().SoleMemberMayGrow
 }
 
 const emptySecret = `Secret is empty: generate one with "replkv secret", and give it to every member. If the program reads it from a variable such as REPLKV_SECRET, export that`

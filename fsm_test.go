@@ -269,7 +269,7 @@ func TestLeaderCannotApply(t *testing.T) {
 			return db
 		}
 		first := Config{InitialCluster: members[:1]}
-		bridge.BootstrapOf(&first).FirstMemberAdmits = true
+		bridge.BootstrapOf(&first).SoleMemberMayGrow = true
 		leader := start(0, first)
 		if _, err := leader.AddNonvoter(t.Context(), "b", members[1].Addr); err != nil {
 			t.Fatal(err)

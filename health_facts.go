@@ -100,8 +100,8 @@ func (db *DB) addArchiveFacts(f *health.Facts, s *Status) {
 		r := db.uploader.Report()
 		f.Archive.Alarm = r.Alarm.Err
 		f.Archive.Advice = r.Alarm.Advice
-		f.Archive.Exposed = r.Exposed
-		f.Archive.Withholds = r.Withholds
+		f.Archive.RestoreAtRisk = r.RestoreAtRisk
+		f.Archive.BlocksReadiness = r.BlocksReadiness
 		f.Archive.Superseded = r.Superseded
 		f.Archive.Refusal = db.uploader.Refusal()
 	}

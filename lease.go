@@ -312,7 +312,7 @@ func (db *DB) answerInTime(ctx context.Context) (_ context.Context, stop func())
 
 // mayAwaitExpiry is false while keys cannot expire: in a damaged store, and below format 5.
 func (db *DB) mayAwaitExpiry() bool {
-	return db.dir.Denies(condition.Grade.MayApply) == nil && db.cfg.servedFormat() >= command.Format5
+	return db.dir.Require(condition.Grade.MayApply) == nil && db.cfg.servedFormat() >= command.Format5
 }
 
 // clearing returns for how long awaitExpiry has had to wait under this leader, as far as this member knows.

@@ -18,7 +18,7 @@ func (c *Client) Add(ctx context.Context, key string, delta int64, opts ...kv.Se
 		opt.ApplySet(&o)
 	}
 	if err := cmp.Or(checkSize(len(key)), o.ValidateAdd()); err != nil {
-		return 0, refused("Add", err)
+		return 0, notDone("Add", err)
 	}
 	res, err := c.write(ctx, "Add", &replkvv1.WriteOperation{Operation: &replkvv1.WriteOperation_Add{Add: &replkvv1.AddRequest{
 		Key: []byte(key), Delta: delta, Lease: int64(o.Lease), TtlMs: ttlToProto(o.TTL)}}})

@@ -56,7 +56,7 @@ func (w *writer) announce(ctx context.Context, n int) (end func(), _ *kv.Error) 
 		a.hold.release()
 		<-w.announced
 	}
-	err := c.round(ctx, "Announce", reads, a.ask)
+	err := c.round(ctx, "Announce", effectRead, a.ask)
 	e, failed := errors.AsType[*kv.Error](err)
 	deadline, _ := ctx.Deadline()
 	switch {

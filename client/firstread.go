@@ -92,14 +92,14 @@ func (c *Client) getWithRevision(ctx context.Context, keys []string) (*replkvv1.
 		size += 2 * len(key) // a range has two bounds
 	}
 	if err := checkSize(size); err != nil {
-		return nil, refused("Get", err)
+		return nil, notDone("Get", err)
 	}
-	res, err := invoke(ctx, c, "Get", reads, services.Txn, txnToProto(&txn))
+	res, err := invoke(ctx, c, "Get", effectRead, services.Txn, txnToProto(&txn))
 	if err != nil {
 		return nil, err
 	}
 	if res.GetRevision() <= 0 || len(res.GetResults()) != len(keys) {
-		return nil, refused("Get", fmt.Errorf("%w: the response lacks the revision or the result of a key", kv.ErrCorrupt))
+		return nil, notDone("Get", fmt.Errorf("%w: the response lacks the revision or the result of a key", kv.ErrCorrupt))
 	}
 	c.inquiry.served()
 	return res, nil

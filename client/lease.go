@@ -20,7 +20,7 @@ import (
 func (c *Client) Grant(ctx context.Context, ttl time.Duration, opts ...kv.GrantOption) (kv.LeaseID, error) {
 	o, err := kvimpl.GrantOptions(ttl, opts)
 	if err != nil {
-		return 0, refused("Grant", err)
+		return 0, notDone("Grant", err)
 	}
 	op := &replkvv1.WriteOperation{Operation: &replkvv1.WriteOperation_Grant{
 		Grant: &replkvv1.GrantRequest{Id: int64(o.ID), TtlMs: ttlToProto(ttl)}}}
@@ -37,7 +37,7 @@ func (c *Client) Grant(ctx context.Context, ttl time.Duration, opts ...kv.GrantO
 // Revoke ends a lease and deletes its keys at a single revision. See kv.Lessor.
 func (c *Client) Revoke(ctx context.Context, id kv.LeaseID) error {
 	if err := id.Validate(); err != nil {
-		return refused("Revoke", err)
+		return notDone("Revoke", err)
 	}
 	_, err := c.write(ctx, "Revoke", &replkvv1.WriteOperation{Operation: &replkvv1.WriteOperation_Revoke{
 		Revoke: &replkvv1.RevokeRequest{Id: int64(id)}}})
@@ -66,9 +66,9 @@ func (c *Client) KeepAlive(ctx context.Context, id kv.LeaseID) error {
 
 func (c *Client) keepAlive(ctx context.Context, op string, id kv.LeaseID) (time.Duration, error) {
 	if err := id.Validate(); err != nil {
-		return 0, refused(op, err)
+		return 0, notDone(op, err)
 	}
-	res, err := invoke(ctx, c, op, settles, services.KeepAlive, &replkvv1.KeepAliveRequest{Id: int64(id)})
+	res, err := invoke(ctx, c, op, effectIdempotent, services.KeepAlive, &replkvv1.KeepAliveRequest{Id: int64(id)})
 	if e, ok := errors.AsType[*kv.Error](err); ok {
 		e.Op = op
 		if errors.Is(err, kv.ErrLeaseNotFound) {
@@ -92,9 +92,9 @@ func (c *Client) TimeToLive(ctx context.Context, id kv.LeaseID, opts ...kv.Lease
 		opt.ApplyLease(&o)
 	}
 	if err := id.Validate(); err != nil {
-		return kv.LeaseInfo{}, refused("TimeToLive", err)
+		return kv.LeaseInfo{}, notDone("TimeToLive", err)
 	}
-	res, err := invoke(ctx, c, "TimeToLive", reads, services.TimeToLive, &replkvv1.TimeToLiveRequest{Id: int64(id), Keys: o.Keys})
+	res, err := invoke(ctx, c, "TimeToLive", effectRead, services.TimeToLive, &replkvv1.TimeToLiveRequest{Id: int64(id), Keys: o.Keys})
 	if err != nil {
 		return kv.LeaseInfo{}, err
 	}
@@ -103,7 +103,7 @@ func (c *Client) TimeToLive(ctx context.Context, id kv.LeaseID, opts ...kv.Lease
 
 // Leases returns all leases, sorted by ID. See kv.Lessor.
 func (c *Client) Leases(ctx context.Context) (out []kv.LeaseInfo, err error) {
-	err = c.do(ctx, "Leases", reads, func(ctx context.Context, s services, _ ...grpc.CallOption) error {
+	err = c.do(ctx, "Leases", effectRead, func(ctx context.Context, s services, _ ...grpc.CallOption) error {
 		out = nil // discard the results from an endpoint that failed midway
 		stream, err := s.Leases(ctx, &replkvv1.LeasesRequest{})
 		for err == nil {

@@ -17,12 +17,12 @@ import (
 // member, use a client with that member as its only endpoint. The server must have called
 // db.RegisterAdmin.
 func (c *Client) Status(ctx context.Context) (*replkvv1.StatusResponse, error) {
-	return invoke(ctx, c, "Status", reads, services.Status, &replkvv1.StatusRequest{})
+	return invoke(ctx, c, "Status", effectRead, services.Status, &replkvv1.StatusRequest{})
 }
 
 // Members returns the members of the cluster. The read is linearizable. See kv.Cluster.
 func (c *Client) Members(ctx context.Context) (kv.Membership, error) {
-	return membership(invoke(ctx, c, "Members", reads, services.Members, &replkvv1.MembersRequest{}))
+	return membership(invoke(ctx, c, "Members", effectRead, services.Members, &replkvv1.MembersRequest{}))
 }
 
 // AddVoter adds a member and waits until it has caught up and become a voter. This may take longer
@@ -65,9 +65,9 @@ func (c *Client) Remove(ctx context.Context, id string, opts ...kv.MemberOption)
 // TransferLeadership transfers leadership to the voter with this ID, or to any other voter if the
 // ID is empty. See kv.Cluster.
 func (c *Client) TransferLeadership(ctx context.Context, to string) error {
-	eff := settles
+	eff := effectIdempotent
 	if to == "" { // a second attempt might hand leadership back to the previous leader
-		eff = writes
+		eff = effectWrite
 	}
 	req := &replkvv1.TransferLeadershipRequest{To: to}
 	_, err := invoke(ctx, c, "TransferLeadership", eff, services.TransferLeadership, req)
@@ -77,7 +77,7 @@ func (c *Client) TransferLeadership(ctx context.Context, to string) error {
 // Upgrade raises the cluster's format to the newest one that the member it reaches knows. See
 // replkv.DB.Upgrade.
 func (c *Client) Upgrade(ctx context.Context) error {
-	_, err := invoke(ctx, c, "Upgrade", settles, services.Upgrade, &replkvv1.UpgradeRequest{})
+	_, err := invoke(ctx, c, "Upgrade", effectIdempotent, services.Upgrade, &replkvv1.UpgradeRequest{})
 	return err
 }
 
@@ -86,9 +86,9 @@ func (c *Client) Upgrade(ctx context.Context) error {
 // kv.ErrFutureRevision if rev does not exist yet.
 func (c *Client) Compact(ctx context.Context, rev kv.Revision) error {
 	if rev < 1 {
-		return refused("Compact", fmt.Errorf("%w: revision %d is not positive", kv.ErrInvalidArgument, rev))
+		return notDone("Compact", fmt.Errorf("%w: revision %d is not positive", kv.ErrInvalidArgument, rev))
 	}
-	_, err := invoke(ctx, c, "Compact", settles, services.Compact, &replkvv1.CompactRequest{Revision: int64(rev)})
+	_, err := invoke(ctx, c, "Compact", effectIdempotent, services.Compact, &replkvv1.CompactRequest{Revision: int64(rev)})
 	if errors.Is(err, kv.ErrCompacted) && kv.OutcomeOf(err) != kv.OutcomeNotDone {
 		return nil // an earlier attempt succeeded, but its response was lost
 	}
@@ -98,9 +98,9 @@ func (c *Client) Compact(ctx context.Context, rev kv.Revision) error {
 func changeOptions(opts []kv.MemberOption) (ifIndex *uint64, eff effect) {
 	o := kv.MemberOptionsOf(opts)
 	if o.Conditional {
-		return &o.IfIndex, writes
+		return &o.IfIndex, effectWrite
 	}
-	return nil, settles
+	return nil, effectIdempotent
 }
 
 // membership converts the result of a call that returns the members of the cluster.

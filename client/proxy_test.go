@@ -114,7 +114,7 @@ func TestMirrorOutlivesResets(t *testing.T) {
 	})
 }
 
-func TestWatchesLeaveRoom(t *testing.T) {
+func TestWatchesLeaveSpace(t *testing.T) {
 	for _, limit := range []int{100, 40} {
 		synctest.Test(t, func(t *testing.T) {
 			c := behind(t, kvtest.NewFake(), &http.Server{HTTP2: &http.HTTP2Config{MaxConcurrentStreams: limit}}, passes)

@@ -23,7 +23,7 @@ func (l line) AwaitTurn(ctx context.Context, want kvimpl.TurnRequest) (kvimpl.Tu
 			Lost:  int64(want.Lost),
 		},
 	}
-	res, err := invoke(ctx, l.c, "Update", reads, services.Revision, req)
+	res, err := invoke(ctx, l.c, "Update", effectRead, services.Revision, req)
 	if err != nil {
 		return kvimpl.Turn{}, err
 	}

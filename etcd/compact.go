@@ -12,7 +12,7 @@ import (
 
 // Compact deletes the history before r.Revision. Unlike replkv, etcd also keeps the events at that
 // revision. Compact therefore makes replkv keep one more revision, but does not let clients read at
-// it. See holdsSpace for the exception.
+// it. See tooCostlyToKeep for the exception.
 func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
 	if err := s.may(ctx, replkv.AccessAdmin, "Compact"); err != nil {
 		return nil, err
@@ -27,7 +27,7 @@ func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.Co
 		err = replkv.ErrCompacted
 	case r.Revision == compacted && compacted > 0 && !s.db.Status().QuotaExceeded, r.Revision < compacted:
 		err = replkv.ErrCompacted
-	case r.Revision > 1 && s.holdsSpace(ctx, replkv.Revision(r.Revision)):
+	case r.Revision > 1 && s.tooCostlyToKeep(ctx, replkv.Revision(r.Revision)):
 		err = s.db.Compact(ctx, replkv.Revision(r.Revision))
 	case r.Revision > 1:
 		err = s.db.Compact(ctx, replkv.Revision(r.Revision-1))
@@ -40,15 +40,16 @@ func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.Co
 
 // makeWatchable lets a client watch from the revision that its read is about to return. etcd's
 // watch includes the events of that revision, which are gone after a restore and in the case of
-// holdsSpace. To skip them would hide deletions from a client that resumes a watch. So
-// makeWatchable moves on to a revision that has no visible events.
+// tooCostlyToKeep. To skip them would hide deletions from a client that resumes a watch. So
+// makeWatchable writes the hidden key of the users again, unchanged. That creates a revision without
+// visible events.
 //
 // If that fails, the read must still succeed, and the next one tries again.
 func (s *server) makeWatchable(ctx context.Context) {
-	if compacted, newest := s.store.History(); newest > compacted || !s.now().led {
+	if compacted, newest := s.store.History(); newest > compacted || !s.currentTerm().hasLeader {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, briefly)
+	ctx, cancel := context.WithTimeout(ctx, shortTimeout)
 	defer cancel()
 	item, err := s.db.Get(ctx, usersKey, replkv.Local())
 	if errors.Is(err, replkv.ErrNotFound) {
@@ -65,10 +66,10 @@ func (s *server) makeWatchable(ctx context.Context) {
 // keptBytes is how much data the extra revision of Compact may hold, apart from a single value.
 const keptBytes = 1 << 20
 
-// holdsSpace reports whether the events at rev cost too much to keep. They keep everything that rev
+// tooCostlyToKeep reports whether the events at rev cost too much to keep. They keep everything that rev
 // has deleted or replaced on disk, whereas etcd frees that. Operators rely on it when they delete a
 // large range and compact at the newest revision.
-func (s *server) holdsSpace(ctx context.Context, rev replkv.Revision) bool {
+func (s *server) tooCostlyToKeep(ctx context.Context, rev replkv.Revision) bool {
 	if s.db.Status().QuotaExceeded {
 		return true
 	}

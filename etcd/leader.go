@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// briefly is how long a call that must work without a quorum tries to reach one.
-const briefly = time.Second
+// shortTimeout is how long a call that must work without a quorum tries to reach one.
+const shortTimeout = time.Second
 
 // timing contains what etcd derives from its election timeout.
 type timing struct {
@@ -137,7 +137,7 @@ func requiresLeader(ctx context.Context) bool {
 }
 
 func (s *server) awaitLeader(ctx context.Context) error {
-	if s.now().led {
+	if s.currentTerm().hasLeader {
 		return nil
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, s.timing.leader, rpctypes.ErrGRPCNoLeader)
@@ -155,7 +155,7 @@ func (s *server) cancelWithoutLeader(ctx context.Context, cancel context.CancelC
 			return
 		case <-tick.C:
 		}
-		if s.now().led {
+		if s.currentTerm().hasLeader {
 			seen = time.Now()
 		}
 	}

@@ -28,8 +28,8 @@ func (s *server) mayOperate(ctx context.Context, op string) error {
 	if err := s.awaitData(ctx); err != nil {
 		return grpcError(ctx, err)
 	}
-	if s.now().led {
-		brief, cancel := context.WithTimeout(ctx, briefly)
+	if s.currentTerm().hasLeader {
+		brief, cancel := context.WithTimeout(ctx, shortTimeout)
 		defer cancel()
 		s.db.Revision(brief) // catches up if it can
 	}

@@ -31,7 +31,7 @@ func memoCheck(n int, calls *int) (*indexCheck[int], boundIndex[int]) {
 	return &indexCheck[int]{table: table, memo: newValueMemo(indexes)}, indexes[0].boundIndex
 }
 
-func TestSmallRecordsLeaveRoomInTheMemo(t *testing.T) {
+func TestSmallRecordsLeaveSpaceInTheMemo(t *testing.T) {
 	calls := 0
 	c, x := memoCheck(memoRows, &calls)
 	long := strings.Repeat("k", 1000)

@@ -137,7 +137,7 @@ func TestUpdateKeepsOnlySomeReads(t *testing.T) {
 	})
 }
 
-func TestUpdatesShareTheRoomForScannedItems(t *testing.T) {
+func TestUpdatesShareTheSpaceForScannedItems(t *testing.T) {
 	const keys, valueBytes = 3, 1_000_000
 	synctest.Test(t, func(t *testing.T) {
 		c, requests := countingClient(t)

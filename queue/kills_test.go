@@ -20,7 +20,7 @@ func untilStopped(ctx context.Context, _ *job) error {
 	return ctx.Err()
 }
 
-func TestKillsLeaveRoomForShortJobs(t *testing.T) {
+func TestKillsLeaveSpaceForShortJobs(t *testing.T) {
 	for _, kills := range []int{2, 8} {
 		t.Run(fmt.Sprint(kills), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -107,7 +107,7 @@ func TestFirstRevision(t *testing.T) {
 	}
 }
 
-func TestRoomForGrants(t *testing.T) {
+func TestSpaceForGrants(t *testing.T) {
 	few := formatLimits
 	few.leases = 16
 	for format, room := range map[kv.Format]uint64{command.Format3: 0, command.Format4: 1} {

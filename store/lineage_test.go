@@ -25,7 +25,7 @@ func named(t *testing.T, fs vfs.FS) *memberLog {
 	return l
 }
 
-func TestLineageLastsUntilFounding(t *testing.T) {
+func TestLineageLastsUntilBootstrap(t *testing.T) {
 	fs := vfs.NewMem()
 	l := named(t, fs)
 	l.op(command.Conflict, &command.Op{Kind: command.Name, Lineage: [16]byte{8}})

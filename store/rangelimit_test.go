@@ -12,10 +12,10 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// TestRoomForKeys checks the limit on how many keys a batch may read in ranges, whether or not it
+// TestSpaceForKeys checks the limit on how many keys a batch may read in ranges, whether or not it
 // changes them. The operations beyond the limit must have no effect, and the first of them must
 // always have space in the next batch.
-func TestRoomForKeys(t *testing.T) {
+func TestSpaceForKeys(t *testing.T) {
 	l := newLeaseLog(t)
 	l.s.apply.applier.limits.batch.keys = 250
 	var ops []*command.Op
@@ -41,9 +41,9 @@ func TestRoomForKeys(t *testing.T) {
 	}
 }
 
-// TestRoomForResponses checks the limit on the responses in a batch. Operations for which there is
+// TestSpaceForResponses checks the limit on the responses in a batch. Operations for which there is
 // no space must succeed in later batches, with complete responses.
-func TestRoomForResponses(t *testing.T) {
+func TestSpaceForResponses(t *testing.T) {
 	sweep.Heavy(t)
 	l := newLeaseLog(t)
 	const keys, size = 12, 1 << 20

@@ -77,9 +77,9 @@ func TestTxnReadLimit(t *testing.T) {
 	}
 }
 
-// TestRoomForReads repeats operations that read much and return nothing, in one batch and in the
+// TestSpaceForReads repeats operations that read much and return nothing, in one batch and in the
 // batches of one entry.
-func TestRoomForReads(t *testing.T) {
+func TestSpaceForReads(t *testing.T) {
 	for name, c := range map[string]struct {
 		op     *command.Op
 		status command.OpStatus

@@ -10,9 +10,9 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// TestFound checks that bootstrapping a new cluster ends the sessions of the old one, keeps the data,
+// TestBootstrap checks that bootstrapping a new cluster ends the sessions of the old one, keeps the data,
 // and has the same effect on equal states.
-func TestFound(t *testing.T) {
+func TestBootstrap(t *testing.T) {
 	l := newLeaseLog(t)
 	l.want(command.OK, 1, &command.Op{Kind: command.Grant, Lease: 7, TTL: 60_000})
 	l.want(command.OK, 1, &command.Op{Kind: command.Set, Key: []byte("k"), Value: []byte("v"), Lease: 7})

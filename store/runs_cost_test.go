@@ -113,9 +113,9 @@ func TestFewWritesDoNotRereadRun(t *testing.T) {
 	}
 }
 
-// TestOptionalWorkStaysInRoom lets the janitor work while a view has a snapshot, so that copies
+// TestOptionalWorkStaysInSpace lets the janitor work while a view has a snapshot, so that copies
 // free nothing. The space is measured each second, as the quota does.
-func TestOptionalWorkStaysInRoom(t *testing.T) {
+func TestOptionalWorkStaysInSpace(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()
 	for _, c := range []struct {
@@ -200,8 +200,8 @@ func TestLargeValuesLeaveRun(t *testing.T) {
 	})
 }
 
-// TestMergeEndsInTightRoom gives a merge little more space than it needs to begin.
-func TestMergeEndsInTightRoom(t *testing.T) {
+// TestMergeEndsInTightSpace gives a merge little more space than it needs to begin.
+func TestMergeEndsInTightSpace(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -2,7 +2,7 @@ package bridge
 
 import "github.com/replkv/replkv/internal/member/datadir"
 
-// Reader is a *replkv.Reader.
+// Reader is implemented by *replkv.Reader, which this package cannot import.
 type Reader interface{ directory() *datadir.Reader }
 
 // DirectoryOf returns the directory that r has opened.

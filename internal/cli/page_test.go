@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// TestIdleConnectionsMakeRoom leaves each connection open after its request, as a leaking health
+// TestIdleConnectionsMakeSpace leaves each connection open after its request, as a leaking health
 // checker does.
-func TestIdleConnectionsMakeRoom(t *testing.T) {
+func TestIdleConnectionsMakeSpace(t *testing.T) {
 	var addr string
 	stop, err := ServeHTTP("probes", "127.0.0.1:0", http.NotFoundHandler(), func(_, url string) { addr = strings.TrimPrefix(url, "http://") })
 	if err != nil {

@@ -7,8 +7,8 @@ import (
 )
 
 // CountSyncs returns a file system that adds to n whenever a directory or a new file has been
-// synced. That tells a slow disk from one that hangs. Writes would not, because they also succeed
-// in a flush that fails again and again.
+// synced. That tells a slow disk from one that hangs. Counting writes would not show progress,
+// because a failing flush writes again each time it is retried.
 func CountSyncs(fs FS, n *atomic.Int64) FS { return countingFS{fs, n} }
 
 type countingFS struct {

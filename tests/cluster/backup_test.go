@@ -498,9 +498,9 @@ type failingWriter struct{}
 
 func (failingWriter) Write([]byte) (int, error) { return 0, errFull }
 
-// TestUnreadBackupsLeaveRoom checks that a follower can still receive the state while several
+// TestUnreadBackupsLeaveSpace checks that a follower can still receive the state while several
 // backups are blocked by slow readers.
-func TestUnreadBackupsLeaveRoom(t *testing.T) {
+func TestUnreadBackupsLeaveSpace(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 3, WithConfig(func(_ int, cfg *replkv.Config) {

@@ -110,7 +110,7 @@ func firstMemberGrows(t *testing.T, alone, grown func(*replkv.Config)) {
 	var logs [3]transcript
 	first := alone
 	c := NewCluster(t, 1, manual, WithConfig(func(i int, cfg *replkv.Config) {
-		bridge.BootstrapOf(cfg).FirstMemberAdmits = false
+		bridge.BootstrapOf(cfg).SoleMemberMayGrow = false
 		cfg.Logger = logs[i].logger()
 		if i == 0 {
 			first(cfg)
@@ -162,7 +162,7 @@ func TestGrownClusterWarnsOfItsFirstMember(t *testing.T) {
 		var log transcript
 		upgraded := false
 		c := NewCluster(t, 1, manual, WithConfig(func(i int, cfg *replkv.Config) {
-			bridge.BootstrapOf(cfg).FirstMemberAdmits = !upgraded
+			bridge.BootstrapOf(cfg).SoleMemberMayGrow = !upgraded
 			if i == 0 {
 				cfg.Logger = log.logger()
 			}
@@ -181,7 +181,7 @@ func TestGrownClusterWarnsOfItsFirstMember(t *testing.T) {
 	})
 }
 
-func TestFoundersWaitBesideAnArchiveWithData(t *testing.T) {
+func TestInitialMembersWaitBesideAnArchiveWithData(t *testing.T) {
 	t.Parallel()
 	for name, byName := range map[string]bool{"a name": true, "a list": false} {
 		t.Run(name, func(t *testing.T) {
@@ -238,7 +238,7 @@ func foundersWaitBesideArchive(t *testing.T, byName bool) {
 	c.writes(1, "new")
 }
 
-func TestFoundersGoOnOnceTheArchiveAnswers(t *testing.T) {
+func TestInitialMembersGoOnOnceTheArchiveAnswers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		b := new(membucket.Bucket)

@@ -82,7 +82,7 @@ func TestCloseAfterFailure(t *testing.T) {
 				cfg := replkv.Config{Dir: "data", ID: self.ID, Addr: self.Addr, InitialCluster: []replkv.Member{self}, InsecurePeers: true,
 					Dial:             func(context.Context, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED },
 					SnapshotLogBytes: 1 << 10, TrailingLogBytes: 1 << 10}
-				bridge.BootstrapOf(&cfg).FirstMemberAdmits = true
+				bridge.BootstrapOf(&cfg).SoleMemberMayGrow = true
 				db, err := replkv.Open(hook.WithEdges(cfg, tt.edges))
 				if err != nil {
 					t.Fatal(err)

@@ -170,8 +170,8 @@ func TestCrashBootstrap(t *testing.T) {
 	})
 }
 
-// TestCrashFounding is like TestCrashBootstrap when all initial members must answer, so the others may have to wait for the crashed member.
-func TestCrashFounding(t *testing.T) {
+// TestCrashDuringBootstrap is like TestCrashBootstrap when all initial members must answer, so the others may have to wait for the crashed member.
+func TestCrashDuringBootstrap(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()
 	crashPoints(t, stride(17, 41), func(t *testing.T, k int) (int, bool) {

@@ -201,8 +201,8 @@ func TestCopiedCheckpointFails(t *testing.T) {
 	}
 }
 
-// TestCopiedCheckpointLeavesRoom checks that copies never take the space that the store needs.
-func TestCopiedCheckpointLeavesRoom(t *testing.T) {
+// TestCopiedCheckpointLeavesSpace checks that copies never take the space that the store needs.
+func TestCopiedCheckpointLeavesSpace(t *testing.T) {
 	mem := disk.NewMem()
 	db := openAlone(t, lacking(mem, faultfs.Link, syscall.ENOTSUP), replkv.Config{})
 	writeNoise(t, db, 3)

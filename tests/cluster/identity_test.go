@@ -229,11 +229,11 @@ func TestOtherCluster(t *testing.T) {
 	})
 }
 
-// TestFoundersMeetRunningCluster checks that initial members with empty disks do not bootstrap their
+// TestInitialMembersMeetRunningCluster checks that initial members with empty disks do not bootstrap their
 // cluster again while another cluster is running on one of the machines in InitialCluster. This
 // happens when a cluster has been recovered on one machine and the other members return with their
 // old configuration.
-func TestFoundersMeetRunningCluster(t *testing.T) {
+func TestInitialMembersMeetRunningCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 1, byMajority)
 		c.writes(0, "k")

@@ -68,9 +68,9 @@ func TestSurvivorOfRestoreWithoutData(t *testing.T) {
 	})
 }
 
-// TestClaimOfFailedFounding has the bucket fail right after an initial member's claim. Then the old members
+// TestClaimOfFailedBootstrap has the bucket fail right after an initial member's claim. Then the old members
 // return.
-func TestClaimOfFailedFounding(t *testing.T) {
+func TestClaimOfFailedBootstrap(t *testing.T) {
 	sweep.Heavy(t)
 	diskless(t, true, func(t *testing.T, c *Cluster, b *membucket.Bucket) {
 		var claimed atomic.Bool

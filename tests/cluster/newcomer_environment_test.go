@@ -245,7 +245,7 @@ func TestNewcomerKeepsAddressesUntilItHasData(t *testing.T) {
 }
 
 // m2 is cut off before its first data, and m3 replaces m1 meanwhile. Then m3 needs m2's vote.
-func TestFounderWithoutDataVotesWithoutTheNameServer(t *testing.T) {
+func TestInitialMemberWithoutDataVotesWithoutTheNameServer(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		c, s := assembleProduction(t)

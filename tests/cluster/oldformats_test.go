@@ -204,7 +204,7 @@ func TestVoterCatchesUpBeforeItTakesOver(t *testing.T) {
 
 // The leases of old keys stay in memory while the disk is full, and still end. One from below format 4
 // moves when the leader first records its time, which is after 10 s at the earliest.
-func TestConversionWaitsForRoom(t *testing.T) {
+func TestConversionWaitsForSpace(t *testing.T) {
 	inOldFormats(t, command.Format4, func(t *testing.T, old release) {
 		var full atomic.Bool
 		c := newMixed(t, 1, old, slow, func(c *Cluster) {
@@ -301,7 +301,7 @@ func TestNoMemberIsReadyWithoutABaseAfterAnOldArchive(t *testing.T) {
 }
 
 // The previous release bootstraps such a backup without raising its format, and so gets another state.
-func TestFoundersOfAnOldBackupNeedOneRelease(t *testing.T) {
+func TestInitialMembersOfAnOldBackupNeedOneRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		source := newMixed(t, 1, release{knows: command.Format3})
 		source.writes(0, "old")

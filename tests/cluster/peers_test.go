@@ -70,7 +70,7 @@ func TestPeersRestoreAndListen(t *testing.T) {
 	}
 }
 
-func TestFoundingMembersAreLimited(t *testing.T) {
+func TestBootstrapMembersAreLimited(t *testing.T) {
 	var members []replkv.Member
 	for i := range 101 {
 		members = append(members, replkv.Member{ID: fmt.Sprint("m", i), Addr: fmt.Sprint("127.0.0.1:", i+1)})

@@ -211,7 +211,7 @@ func restoreCluster(t *testing.T, onDisk faultfs.Fault, inBucket func(verb, name
 	})
 }
 
-func TestDiskErrorPointsOfRestoringFounder(t *testing.T) {
+func TestDiskErrorPointsOfRestoringInitialMember(t *testing.T) {
 	sweep.Heavy(t)
 	eachStep(t, 41, func(t *testing.T, f *oneFault) {
 		restoreCluster(t, func(o faultfs.Op) error {
@@ -223,9 +223,9 @@ func TestDiskErrorPointsOfRestoringFounder(t *testing.T) {
 	})
 }
 
-// TestEngineOfRestoringFounderFails checks that the initial member stops. Its failed engine keeps a lock,
+// TestEngineOfRestoringInitialMemberFails checks that the initial member stops. Its failed engine keeps a lock,
 // so no further attempt in that process could succeed.
-func TestEngineOfRestoringFounderFails(t *testing.T) {
+func TestEngineOfRestoringInitialMemberFails(t *testing.T) {
 	sweep.Heavy(t)
 	defer func() { // a failed Pebble never ends its goroutines
 		if p := recover(); p != nil && !strings.Contains(fmt.Sprint(p), "main bubble goroutine has exited") {
@@ -244,7 +244,7 @@ func TestEngineOfRestoringFounderFails(t *testing.T) {
 	}
 }
 
-func TestBucketErrorPointsOfRestoringFounder(t *testing.T) {
+func TestBucketErrorPointsOfRestoringInitialMember(t *testing.T) {
 	sweep.Heavy(t)
 	for name, fault := range failedRequests {
 		t.Run(name, func(t *testing.T) {

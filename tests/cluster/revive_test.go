@@ -108,7 +108,7 @@ func TestNoRestoreBesideHiddenCluster(t *testing.T) {
 	})
 }
 
-func TestFoundersWaitForUsableArchive(t *testing.T) {
+func TestInitialMembersWaitForUsableArchive(t *testing.T) {
 	sweep.Heavy(t)
 	diskless(t, true, func(t *testing.T, c *Cluster, b *membucket.Bucket) {
 		b.SetFaults(func(string, string) membucket.Fault { return membucket.Fail })
@@ -146,7 +146,7 @@ func TestFoundersWaitForUsableArchive(t *testing.T) {
 	})
 }
 
-func TestFoundersNeedTheSameArchive(t *testing.T) {
+func TestInitialMembersNeedTheSameArchive(t *testing.T) {
 	diskless(t, false, func(t *testing.T, c *Cluster, _ *membucket.Bucket) {
 		right := c.config
 		c.config = func(i int, cfg *replkv.Config) {

@@ -52,8 +52,8 @@ func TestDowntimeCountsOnlyAfterAnAutomaticRestore(t *testing.T) {
 	}
 }
 
-// TestRevivalRaisesTheRevisionWithManyLeases needs several entries to count the downtime.
-func TestRevivalRaisesTheRevisionWithManyLeases(t *testing.T) {
+// TestAutoRestoreRaisesTheRevisionWithManyLeases needs several entries to count the downtime.
+func TestAutoRestoreRaisesTheRevisionWithManyLeases(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		b := new(membucket.Bucket)

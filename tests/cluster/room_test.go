@@ -91,7 +91,7 @@ func (w warnings) Enabled(_ context.Context, l slog.Level) bool { return l >= sl
 func (w warnings) Handle(context.Context, slog.Record) error    { w.n.Add(1); return nil }
 func (w warnings) WithAttrs([]slog.Attr) slog.Handler           { return w }
 
-func TestUnusableMemberLeavesRoom(t *testing.T) {
+func TestUnusableMemberLeavesSpace(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -156,9 +156,9 @@ func TestUnusableMemberLeavesRoom(t *testing.T) {
 	})
 }
 
-// TestRepairTakesTheLastRoom frees so little that only the fetched state justifies the entries that
+// TestRepairTakesTheLastSpace frees so little that only the fetched state justifies the entries that
 // it needs.
-func TestRepairTakesTheLastRoom(t *testing.T) {
+func TestRepairTakesTheLastSpace(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -195,7 +195,7 @@ func TestRepairTakesTheLastRoom(t *testing.T) {
 	})
 }
 
-func TestDamagedMemberLeavesRoom(t *testing.T) {
+func TestDamagedMemberLeavesSpace(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -215,7 +215,7 @@ func TestDamagedMemberLeavesRoom(t *testing.T) {
 	})
 }
 
-func TestSpareReplacesVoterWithoutRoom(t *testing.T) {
+func TestSpareReplacesVoterWithoutSpace(t *testing.T) {
 	sweep.Heavy(t)
 	replicas(t, 4, func(t *testing.T, c *Cluster) {
 		c.settles(0, "m0 m1 m2 (m3)")

@@ -219,7 +219,7 @@ func TestPeersDoNotChooseBetweenClusters(t *testing.T) {
 }
 
 // The others have heard that m2 is empty, but m2 has not heard from them before they have a leader.
-func TestPeersWithALateFounder(t *testing.T) {
+func TestPeersWithALateInitialMember(t *testing.T) {
 	withListed(t, 3, func(t *testing.T, c *listed) {
 		var deaf atomic.Bool
 		deaf.Store(true)
@@ -244,7 +244,7 @@ func TestPeersWithALateFounder(t *testing.T) {
 	})
 }
 
-func TestPeersSurviveAnInterruptedFounding(t *testing.T) {
+func TestPeersSurviveAnInterruptedBootstrap(t *testing.T) {
 	for _, step := range []string{"found-entry", "found-done"} {
 		t.Run(step, func(t *testing.T) {
 			withListed(t, 3, func(t *testing.T, c *listed) {

@@ -16,7 +16,7 @@ import (
 
 // These tests delete long keys faster than Pebble can compact their rows.
 
-func TestExpiryLeavesRoomForSlowCompactions(t *testing.T) {
+func TestExpiryLeavesSpaceForSlowCompactions(t *testing.T) {
 	sweep.Heavy(t)
 	besideSlowCompactions(t, 30*time.Second, func(w *world) { w.sleep(30 * time.Second) })
 }
@@ -36,7 +36,7 @@ func TestLongestKeysExpireAtOnce(t *testing.T) {
 	})
 }
 
-func TestDeletionsLeaveRoomForSlowCompactions(t *testing.T) {
+func TestDeletionsLeaveSpaceForSlowCompactions(t *testing.T) {
 	sweep.Heavy(t)
 	besideSlowCompactions(t, 24*time.Hour, func(w *world) {
 		for i := range 256 {

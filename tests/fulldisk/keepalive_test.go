@@ -101,9 +101,9 @@ func TestKeepAlivesOfLongKeys(t *testing.T) {
 	})
 }
 
-// TestKeepAlivesWaitForRoom has too little space for compactions: in a single store, or on both
+// TestKeepAlivesWaitForSpace has too little space for compactions: in a single store, or on both
 // followers.
-func TestKeepAlivesWaitForRoom(t *testing.T) {
+func TestKeepAlivesWaitForSpace(t *testing.T) {
 	sweep.Heavy(t)
 	for _, members := range []int{1, 3} {
 		t.Run(fmt.Sprint(members, " members"), func(t *testing.T) {
@@ -142,9 +142,9 @@ func TestKeepAlivesWaitForRoom(t *testing.T) {
 	}
 }
 
-// TestKeepAlivesLeaveRoomToExpire has just enough space for the compactions that the expiry of all
+// TestKeepAlivesLeaveSpaceToExpire has just enough space for the compactions that the expiry of all
 // keys needs.
-func TestKeepAlivesLeaveRoomToExpire(t *testing.T) {
+func TestKeepAlivesLeaveSpaceToExpire(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 0, smallest)

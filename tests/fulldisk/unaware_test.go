@@ -73,8 +73,8 @@ func TestDeletingThroughUnawareMember(t *testing.T) {
 	}
 }
 
-// TestOnlyRangesAskForRoom counts the rounds of reads that the writes of a follower cause.
-func TestOnlyRangesAskForRoom(t *testing.T) {
+// TestOnlyRangesAskForSpace counts the rounds of reads that the writes of a follower cause.
+func TestOnlyRangesAskForSpace(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 0, setting{members: 3, total: 10_000 * mib, free: 10_000 * mib})
@@ -141,8 +141,8 @@ func TestDeletingThroughFullMemberThatHasJustReturned(t *testing.T) {
 	})
 }
 
-// TestShutdownWaitsForDeletionThatAsksForRoom begins Shutdown during that round trip.
-func TestShutdownWaitsForDeletionThatAsksForRoom(t *testing.T) {
+// TestShutdownWaitsForDeletionThatAsksForSpace begins Shutdown during that round trip.
+func TestShutdownWaitsForDeletionThatAsksForSpace(t *testing.T) {
 	sweep.Heavy(t)
 	for through := range 2 {
 		synctest.Test(t, func(t *testing.T) {

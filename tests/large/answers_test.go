@@ -106,7 +106,7 @@ func TestFastReaderPassesSlowCrowd(t *testing.T) {
 }
 
 // The client is known to be slow, so it would get no space before the crowd.
-func TestSmallReadsDoNotWaitForRoom(t *testing.T) {
+func TestSmallReadsDoNotWaitForSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, ctx := single(t), t.Context()
 		s.fill(1)
@@ -178,7 +178,7 @@ func TestPausedScansLoseOnlyTheirTurn(t *testing.T) {
 }
 
 // gRPC drops the unread answers of a canceled call without writing them.
-func TestLeftScansKeepNoRoom(t *testing.T) {
+func TestLeftScansKeepNoSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := single(t)
 		s.fill(4)
@@ -278,7 +278,7 @@ func TestPausedStreamsHoldUpNoCallOfTheirConnection(t *testing.T) {
 }
 
 // The queue is longer than the deadline allows. The space has 48 places, and each answer takes 4 s.
-func TestOverloadedRoomServesWhatItCan(t *testing.T) {
+func TestOverloadedSpaceServesWhatItCan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := single(t)
 		s.fill(1)

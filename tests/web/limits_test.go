@@ -139,7 +139,7 @@ func (s slowly) Read(b []byte) (int, error) {
 	return s.Reader.Read(b[:min(len(b), 4000)])
 }
 
-func TestSlowClientsKeepTheirRoom(t *testing.T) {
+func TestSlowClientsKeepTheirSpace(t *testing.T) {
 	sweep.Heavy(t)
 	withSmallPort(t, 1000, func(c *caller) {
 		var slow sync.WaitGroup
@@ -192,7 +192,7 @@ func TestMediumAndLargeValuesDoNotWaitForEachOther(t *testing.T) {
 }
 
 // Whatever has ended a request, its space comes back.
-func TestRoomComesBack(t *testing.T) {
+func TestSpaceComesBack(t *testing.T) {
 	sweep.Heavy(t)
 	withSmallPort(t, 1000, func(c *caller) {
 		var callers sync.WaitGroup

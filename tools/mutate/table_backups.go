@@ -21,7 +21,7 @@ var ofBackups = []mutant{
 		file: "store/restore.go",
 		old:  "a.dropSessions(), ",
 		new:  "",
-		by:   trial{pkg: "store", run: "^TestFound$", why: `sessions are left`},
+		by:   trial{pkg: "store", run: "^TestBootstrap$", why: `sessions are left`},
 	},
 	{
 		name: "a recovered cluster loses changes that were only in the log",

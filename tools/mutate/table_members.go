@@ -70,7 +70,7 @@ var ofMembers = []mutant{
 		file: "transport/identity.go",
 		old:  "case id.Lineage != own.Lineage && ",
 		new:  "case false && ",
-		by:   trial{pkg: "tests/cluster", run: "^TestOldDiskOfEarlierFounding$", why: `another lineage`},
+		by:   trial{pkg: "tests/cluster", run: "^TestOldDiskOfEarlierBootstrap$", why: `another lineage`},
 	},
 	{
 		name: "a member follows a leader that a copy of its cluster has added",
@@ -91,7 +91,7 @@ var ofMembers = []mutant{
 		file: "internal/member/autopilot/rejections.go",
 		old:  "!q.AcceptedByLeader && len(against) > 0 && voters-len(against) <= voters/2",
 		new:  "len(against) > 0",
-		by:   trial{pkg: "tests/cluster", run: "^TestOldDiskOfEarlierFounding$", why: `member [01] has stopped`},
+		by:   trial{pkg: "tests/cluster", run: "^TestOldDiskOfEarlierBootstrap$", why: `member [01] has stopped`},
 	},
 	{
 		name: "a directory joins again although the cluster lacks its writes",

@@ -58,7 +58,7 @@ func initialMember(t *testing.T) (*Roster, replkv.Member) {
 	r.Begin(self.ID, urls, urls)
 	cfg := replkv.Config{Dir: r.cfg.Dir, ID: self.ID, Addr: self.Addr, ClusterToken: "mine", InitialCluster: []replkv.Member{self}, InsecurePeers: true,
 		ElectionTimeout: 100 * time.Millisecond}
-	bridge.BootstrapOf(&cfg).FirstMemberAdmits = true // as in replkv-etcd
+	bridge.BootstrapOf(&cfg).SoleMemberMayGrow = true // as in replkv-etcd
 	db, err := replkv.Open(cfg)
 	if err != nil {
 		t.Fatal(err)

@@ -66,7 +66,7 @@ type Roster struct {
 	saved  []byte
 
 	mu sync.Mutex // protects the fields below
-	stored
+	fileContent
 	unshared bool // this member has changed its own entry, and a majority may not have it
 	replaced bool // this member was removed, and its entry waits for a new member with the same ID
 }
@@ -80,9 +80,9 @@ func Load(cfg Config) (*Roster, error) {
 		return nil, err
 	}
 	if err == nil {
-		if err := r.stored.decode(b); err != nil {
+		if err := r.fileContent.decode(b); err != nil {
 			cfg.Log.Warn("ignoring the damaged list of names and URLs", "file", r.path(), "error", err)
-			r.stored = stored{}
+			r.fileContent = fileContent{}
 		}
 	}
 	if r.Entries == nil {
@@ -208,7 +208,7 @@ func (r *Roster) save() error {
 	members := r.members()
 	r.mu.Lock()
 	r.Entries.prune(members)
-	b, err := r.stored.encode()
+	b, err := r.fileContent.encode()
 	r.mu.Unlock()
 	if err != nil || bytes.Equal(b, r.saved) {
 		return err

@@ -64,7 +64,7 @@ func TestDialTriesAllURLs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		conn, _ := net.Pipe()
 		listen, _ := endpoint.Parse("http://self:1")
-		r := &Roster{stored: stored{Members: []replkv.Member{{ID: "a", Addr: "old:1"}}, Entries: table{"a": {Peer: peerPart{URLs: []string{"http://b:1", "http://c:1"}}}}}}
+		r := &Roster{fileContent: fileContent{Members: []replkv.Member{{ID: "a", Addr: "old:1"}}, Entries: table{"a": {Peer: peerPart{URLs: []string{"http://b:1", "http://c:1"}}}}}}
 		r.cfg = Config{Listen: listen, Dial: func(ctx context.Context, u endpoint.URL) (net.Conn, error) {
 			switch u.Target {
 			case "old:1":
@@ -85,19 +85,19 @@ func TestDialTriesAllURLs(t *testing.T) {
 
 // Whichever bit of the file flips, it is refused or has the same content.
 func TestFlippedBits(t *testing.T) {
-	want := stored{Entries: table{"a": {Peer: peerPart{Version: 1, URLs: []string{"http://a:2380"}}, About: aboutPart{Version: 2, Name: `a,"Sum":`}}},
+	want := fileContent{Entries: table{"a": {Peer: peerPart{Version: 1, URLs: []string{"http://a:2380"}}, About: aboutPart{Version: 2, Name: `a,"Sum":`}}},
 		Members: []replkv.Member{{ID: "a", Addr: "a:2380"}}}
 	file, _ := want.encode()
 	withoutSum, _ := json.Marshal(want)
 	for _, b := range [][]byte{file, withoutSum} {
-		if got := new(stored); got.decode(b) != nil || !reflect.DeepEqual(*got, want) {
+		if got := new(fileContent); got.decode(b) != nil || !reflect.DeepEqual(*got, want) {
 			t.Errorf("decode(%s) = %v, want %v and no error", b, got, want)
 		}
 	}
 	for bit := range 8 * len(file) {
 		b := bytes.Clone(file)
 		b[bit/8] ^= 1 << (bit % 8)
-		if got := new(stored); got.decode(b) == nil && !reflect.DeepEqual(*got, want) {
+		if got := new(fileContent); got.decode(b) == nil && !reflect.DeepEqual(*got, want) {
 			t.Errorf("%s is accepted", b)
 		}
 	}

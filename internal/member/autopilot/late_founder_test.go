@@ -8,7 +8,7 @@ import (
 )
 
 // A replica that has promised to take part in a bootstrap finds that another one has data already.
-func TestLateFounder(t *testing.T) {
+func TestLateInitialMember(t *testing.T) {
 	all := membersOf(4)
 	first := all[:3:3]
 	spare := kv.Member{ID: all[3].ID, Addr: all[3].Addr, Nonvoter: true}

@@ -198,9 +198,9 @@ func TestStatesOfFive(t *testing.T) {
 	}
 }
 
-// TestOneFounding lets replicas found from a name in any order, while they restart, and look-ups
+// TestOneBootstrap lets replicas found from a name in any order, while they restart, and look-ups
 // and greetings fail. They are too few for two clusters that do not overlap.
-func TestOneFounding(t *testing.T) {
+func TestOneBootstrap(t *testing.T) {
 	sweep.Heavy(t)
 	for seed := range uint64(600) {
 		rng := rand.New(rand.NewPCG(seed, 0))

@@ -25,7 +25,7 @@ func TestFollowerHolds(t *testing.T) {
 	}
 }
 
-func TestFarewell(t *testing.T) {
+func TestLeaveAttempts(t *testing.T) {
 	var f LeaveAttempts
 	for _, toldToWait := range []bool{true, false} { // each sign of a leader begins the count anew
 		if !f.ShouldRetry(toldToWait, !toldToWait, false) || !f.ToldToWait {

@@ -123,8 +123,8 @@ func (f *Facts) Grade() (Grade, error) {
 	return Well, nil
 }
 
-// Denies returns an error if may does not accept the grade.
-func (c Condition) Denies(may func(Grade) bool) error {
+// Require returns an error if may does not accept the grade.
+func (c Condition) Require(may func(Grade) bool) error {
 	if may(c.Grade) {
 		return nil
 	}

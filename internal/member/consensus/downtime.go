@@ -78,7 +78,7 @@ func (n *Node) awaitEarlierTTLs(leadership context.Context) error {
 
 func (n *Node) proposeDowntime(term uint64) error {
 	leadership := n.Leadership()
-	if n.Leads(term) && n.cfg.Dir.Denies(condition.Grade.MayApply) == nil {
+	if n.Leads(term) && n.cfg.Dir.Require(condition.Grade.MayApply) == nil {
 		if err := n.awaitEarlierTTLs(leadership); err != nil {
 			return err
 		}

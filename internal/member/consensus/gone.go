@@ -34,11 +34,11 @@ type goneWatch struct {
 	peers *transport.Failover
 	// found is this member's report while it finds its leader gone. It does not follow the log, so
 	// that all members rank the same reports.
-	found   atomic.Pointer[transport.FailoverReport]
-	term    atomic.Uint64            // the latest term whose leader it has found gone, unless that was wrong
-	vacant  atomic.Bool              // it has found its leader gone, and is waiting for the election
-	deposed atomic.Pointer[Election] // of the latest leader whose term has ended that way; may be nil
-	stood   uint64                   // the latest term in which it has campaigned; only used by run
+	found      atomic.Pointer[transport.FailoverReport]
+	term       atomic.Uint64            // the latest term whose leader it has found gone, unless that was wrong
+	leaderless atomic.Bool              // it has found its leader gone, and is waiting for the election
+	deposed    atomic.Pointer[Election] // of the latest leader whose term has ended that way; may be nil
+	stood      uint64                   // the latest term in which it has campaigned; only used by run
 
 	refused  atomic.Uint64 // the latest term in which this member has refused a vote, or has been refused one
 	refusals chan struct{} // receives a value when that happens; capacity 1
@@ -56,10 +56,10 @@ func (g *goneWatch) run() {
 		e := n.LastElection()
 		if l.ID != "" && !l.Self && l.ID == e.LeaderID && e.Term > g.stood && n.IsVoter(n.cfg.ID) && g.peers.LostSince(l.ID, time.Now().Add(-n.timeout())) {
 			g.check(leadership, l, e)
-			if g.vacant.Load() {
+			if g.leaderless.Load() {
 				g.rankAgain(e)
 			}
-			g.vacant.Store(false)
+			g.leaderless.Store(false)
 		}
 	}
 }
@@ -73,7 +73,7 @@ func (g *goneWatch) check(ctx context.Context, l Leader, e Election) {
 	if !g.isGone(ctx, l, e) {
 		return
 	}
-	g.vacant.Store(true)
+	g.leaderless.Store(true)
 	n.retime()
 	for n.Pending() > 0 && wait.Pause(ctx, nil, time.Millisecond) == nil { // the leader's last entries decide the rank
 	}

@@ -107,7 +107,7 @@ type bystander struct{}
 
 func (bystander) CountsDowntime() bool                             { return true }
 func (bystander) CountDowntime() error                             { return nil }
-func (bystander) Denies(func(condition.Grade) bool) error          { return nil }
+func (bystander) Require(func(condition.Grade) bool) error         { return nil }
 func (bystander) RecordDiverged(evidence string) error             { return errors.New(evidence) }
 func (bystander) Will() transport.Will                             { return transport.Reluctant }
 func (bystander) CheckMajority() error                             { return nil }

@@ -40,8 +40,8 @@ type State interface {
 
 // Dir is the member's directory. *datadir.Dir implements it.
 type Dir interface {
-	// Denies returns an error if may does not accept the member's grade.
-	Denies(may func(condition.Grade) bool) error
+	// Require returns an error if may does not accept the member's grade.
+	Require(may func(condition.Grade) bool) error
 	// AcceptEntries and AcceptState return an error that wraps kv.ErrQuota if the member must not
 	// store that many bytes.
 	AcceptEntries(bytes int64) error

@@ -11,7 +11,7 @@ import (
 // timing returns the settings and measurements that hold at the moment.
 func (n *Node) timing() election.Timing {
 	return election.Timing{ElectionTimeout: n.cfg.ElectionTimeout, HeartbeatInterval: n.cfg.HeartbeatInterval, Alone: n.cfg.Alone,
-		Allowance: n.cfg.Busy.Allowance(), Sync: n.delays.expected(), LeaderGone: n.gone.vacant.Load()}
+		Allowance: n.cfg.Busy.Allowance(), Sync: n.delays.expected(), LeaderGone: n.gone.leaderless.Load()}
 }
 
 // member returns the state on which raft's timers depend.

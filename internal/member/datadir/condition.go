@@ -18,7 +18,8 @@ var (
 	errEarlierDamage = fmt.Errorf("%w: damage was found before this start, and no scrub has finished since", kv.ErrCorrupt)
 )
 
-// facts returns the facts that can be read without a lock. The others only tell Flawed from Well.
+// facts returns the facts that can be read without a lock. It omits LogDamage and EarlierDamage,
+// which only decide between the grades Well and Flawed.
 func (d *Dir) facts() condition.Facts {
 	f := condition.Facts{Refusal: d.State.Refusal(), StateDamage: d.State.Damage()}
 	if why := d.diskFull.Load(); why != nil {
@@ -39,9 +40,9 @@ func (d *Dir) Grade() (condition.Grade, error) {
 	return f.Grade()
 }
 
-// Denies returns the cause of the member's grade, unless may accepts that grade. may is a method of
-// Grade, such as condition.Grade.MayRead. Denies is cheap enough for each call of a user.
-func (d *Dir) Denies(may func(condition.Grade) bool) error {
+// Require returns the cause of the member's grade, unless may accepts that grade. may is a method of
+// Grade, such as condition.Grade.MayRead. Require is cheap enough for each call of a user.
+func (d *Dir) Require(may func(condition.Grade) bool) error {
 	f := d.facts()
 	if g, why := f.Grade(); !may(g) {
 		return why
@@ -52,7 +53,7 @@ func (d *Dir) Denies(may func(condition.Grade) bool) error {
 // Checkpoint returns a checkpoint of the state for another member or a backup, if the member may
 // send one.
 func (d *Dir) Checkpoint() (*store.Checkpoint, error) {
-	if err := d.Denies(condition.Grade.MaySend); err != nil {
+	if err := d.Require(condition.Grade.MaySend); err != nil {
 		return nil, err
 	}
 	return d.State.Checkpoint()
@@ -70,13 +71,13 @@ func (d *Dir) EarlierDamage() error {
 	return nil
 }
 
-// Damaged receives a value after the state has found damage.
-func (d *Dir) Damaged() <-chan struct{} { return d.damaged }
+// DamageFound receives a value after the state has found damage.
+func (d *Dir) DamageFound() <-chan struct{} { return d.damaged }
 
-// Outvote makes the member refuse its state, also after a restart, because it differs from that of
-// a majority. Calls of Outvote and Replace must not overlap.
-func (d *Dir) Outvote(majority []string, why error) error {
+// MarkDiverged makes the member refuse its state, also after a restart, because it differs from that of
+// a majority. Calls of MarkDiverged and Replace must not overlap.
+func (d *Dir) MarkDiverged(majority []string, why error) error {
 	d.outvoted.Store(true)
 	d.State.Refuse(why)
-	return errors.Join(d.noteDifference(), d.changeProvenance(func(p *provenance) { p.Majority = majority }), disk.Mark(d.cfg.FS, d.cfg.path(differsName)))
+	return errors.Join(d.noteDivergence(), d.changeProvenance(func(p *provenance) { p.Majority = majority }), disk.Mark(d.cfg.FS, d.cfg.path(divergedNowName)))
 }

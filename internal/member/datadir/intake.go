@@ -71,7 +71,7 @@ func (d *Dir) AcceptEntries(bytes int64) error { return d.accept(offer{bytes: by
 func (d *Dir) AcceptState(bytes int64) error { return d.accept(offer{bytes: bytes, state: true}) }
 
 func (d *Dir) accept(o offer) error {
-	if d.Denies(condition.Grade.MaySend) == nil { // the usual case does not ask the disk
+	if d.Require(condition.Grade.MaySend) == nil { // the usual case does not ask the disk
 		return nil
 	}
 	lacks := d.refusesFor(o)
@@ -101,7 +101,7 @@ func (d *Dir) refusesFor(o offer) disk.Resource {
 
 // Shortage returns the result of the latest MeasureShortage. It never waits for the disk.
 func (d *Dir) Shortage() Shortage {
-	if s := d.intake.shortage.Load(); s != nil && d.Denies(condition.Grade.MaySend) != nil {
+	if s := d.intake.shortage.Load(); s != nil && d.Require(condition.Grade.MaySend) != nil {
 		return *s
 	}
 	return Shortage{}

@@ -11,7 +11,7 @@ const (
 	AwaitsVoters Mark = "awaits-voters" // its cluster was restored, and has never had all its voters
 	NeverReady   Mark = "never-ready"   // it has not been ready since it joined, and was held at the latest look
 	FewVoters    Mark = "few-voters"    // voters yield their votes, and too few have taken their place since
-	differed     Mark = "has-differed"  // see Dir.HasDiffered
+	everDiverged Mark = "has-differed"  // see Dir.HasDiffered
 )
 
 // downtimeName is an empty file; see Dir.CountDowntime.
@@ -53,13 +53,13 @@ func (d *Dir) HasDiffered() bool { return d.hasDiffered.Load() }
 // ForgetDifference ends HasDiffered.
 func (d *Dir) ForgetDifference() error {
 	d.hasDiffered.Store(false)
-	return d.SetMark(differed, false)
+	return d.SetMark(everDiverged, false)
 }
 
-func (d *Dir) noteDifference() error {
+func (d *Dir) noteDivergence() error {
 	if !d.cfg.Archived {
 		return nil
 	}
 	d.hasDiffered.Store(true)
-	return d.SetMark(differed, true)
+	return d.SetMark(everDiverged, true)
 }

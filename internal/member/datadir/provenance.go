@@ -140,7 +140,7 @@ func (d *Dir) Dispute() condition.Dispute { return d.provenance.Load().Dispute }
 func (d *Dir) MergeDispute(heard condition.Dispute) error {
 	var err error
 	if own := d.Dispute(); own.IsOpen() && !own.Merge(heard).IsOpen() { // a member that has left may have uploaded its data
-		err = d.noteDifference()
+		err = d.noteDivergence()
 	}
 	err = errors.Join(err, d.changeProvenance(func(p *provenance) {
 		p.Dispute = p.Dispute.Merge(heard)

@@ -21,7 +21,7 @@ func TestUnreadableFileIsNotMissing(t *testing.T) {
 		memoName:             func(d *Dir) bool { return d.ArchiveMemo() != nil },
 		reachName:            func(d *Dir) bool { return d.FirstRevision(store.State{}, time.Now()) >= reached },
 		string(AwaitsVoters): func(d *Dir) bool { return d.Marked(AwaitsVoters) },
-		string(differed):     (*Dir).HasDiffered,
+		string(everDiverged): (*Dir).HasDiffered,
 	} {
 		t.Run(name, func(t *testing.T) {
 			fs := faultfs.New(disk.NewMem())

@@ -94,7 +94,7 @@ func (d *Dir) Replace(source string, config []byte, swap func() error) (err erro
 		err = d.changeProvenance(func(p *provenance) { p.addSources(c.ID, sources) })
 	}
 	if err == nil && before.Disputed && grade != condition.Outvoted {
-		err = d.noteDifference()
+		err = d.noteDivergence()
 	}
 	index := d.State.State().Index
 	if err == nil {
@@ -118,7 +118,7 @@ func (d *Dir) Replace(source string, config []byte, swap func() error) (err erro
 		p.addSources(c.ID, sources)
 	})
 	if grade == condition.Outvoted {
-		unrecorded = errors.Join(unrecorded, c.FS.RemoveAll(c.path(differsName)), disk.SyncDir(c.FS, c.Dir))
+		unrecorded = errors.Join(unrecorded, c.FS.RemoveAll(c.path(divergedNowName)), disk.SyncDir(c.FS, c.Dir))
 	}
 	if unrecorded != nil {
 		c.Logger.Warn("could not record that the state was replaced; the next start may replace it again", "error", unrecorded)
@@ -128,7 +128,7 @@ func (d *Dir) Replace(source string, config []byte, swap func() error) (err erro
 
 // differed returns errOutvoted if the state in a member's directory has been outvoted.
 func (c *Config) differed(dir string) error {
-	_, err := c.FS.Stat(c.FS.PathJoin(dir, differsName))
+	_, err := c.FS.Stat(c.FS.PathJoin(dir, divergedNowName))
 	switch {
 	case err == nil:
 		return errOutvoted
@@ -151,7 +151,7 @@ func (d *Dir) resumeRepair() error {
 		return err
 	}
 	d.loadProvenance()
-	d.hasDiffered.Store(c.Archived && d.Marked(differed))
+	d.hasDiffered.Store(c.Archived && d.Marked(everDiverged))
 	d.RecordSummary()
 	return errors.Join(c.FS.RemoveAll(c.path(freshName)), c.FS.RemoveAll(c.path(copyingName)), d.DropDamagedStates())
 }

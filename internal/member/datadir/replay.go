@@ -12,8 +12,9 @@ import (
 // replayBytes is how much of the log is applied at a time.
 const replayBytes = 4 << 20
 
-// BootstrapEntry is the type of an entry that stands for store.Store.Bootstrap. Its data is the first
-// configuration. Only archives have such entries, and the number is part of their format.
+// BootstrapEntry is the type of an entry that marks where a restored state became a new cluster.
+// Replaying it calls store.Store.Bootstrap with its data, which is the first configuration.
+// Only archives have such entries, and the number is part of their format.
 const BootstrapEntry raft.LogType = 240
 
 // Replay applies log entries to a state that belongs to no running member.
@@ -30,7 +31,7 @@ func NewReplay(state *store.Store, until kv.Revision) *Replay {
 	return &Replay{state: state, until: until}
 }
 
-// Add adds the next entry. It keeps l.Data.
+// Add adds the next entry. It retains l.Data, so the caller must not reuse it.
 func (r *Replay) Add(ctx context.Context, l *raft.Log) error {
 	if l.Type == BootstrapEntry {
 		return r.bootstrap(ctx, l)

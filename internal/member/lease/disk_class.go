@@ -12,11 +12,12 @@ import (
 // never is above every deadline.
 const never = 1 << 62
 
-// class is what the expirer knows of one class of the index. Its times are running times in
-// milliseconds.
+// class is what the expirer knows of one TTL bucket in the index of deadlines: the leases whose TTLs
+// have the same number of bits. Its times are running times in milliseconds. A round is what the
+// leader proposes in one entry, and its work is the number of its leases plus their keys.
 type class struct {
-	// head is a position before which the class has no row. A read from there steps over each
-	// deleted row about once.
+	// head is a position before which the class has no row. Reads begin there, so that they do
+	// not pass the same deleted rows again.
 	head leasetable.Deadline
 	// inserted is the first position that apply has written since the latest round began. That
 	// round may not have seen it.
@@ -25,10 +26,10 @@ type class struct {
 	notBefore uint64 // no round begins before then
 	refusals  int    // rounds in a row that have had no space for any lease, or could not read
 	stuck     bool   // the latest round could delete nothing, because the disk is full or the class is unreadable
-	behind    bool   // the latest round was full
+	behind    bool   // the latest round reached its limit of work, with leases still due
 	excess    uint64 // by how much work the writers have outrun the rounds since the class fell behind
 
-	newest command.Since // of the latest lease that was passed to applied
+	newest command.Since // of the latest lease that was passed to noteApplied
 	stalls []stall       // the longest first
 }
 
@@ -37,19 +38,19 @@ type class struct {
 // therefore ends its leases that much later for a while.
 type stall struct{ length, until uint64 }
 
-// stallShare says which part of a TTL may be lost to a stall. Otherwise one stall would delay
+// stallDivisor divides a TTL into the part that a stall may use up unnoticed. Otherwise one stall would delay
 // leases of a month for a month.
-const stallShare = 100
+const stallDivisor = 100
 
-// maxGrace limits the length of a stall. It delays the whole class, and a delay of a minute
+// maxStall limits the length of a stall. It delays the whole class, and a delay of a minute
 // degrades the verdict.
-const maxGrace = 30_000
+const maxStall = 30_000
 
 // These constants size the rounds of a class that is behind; see limit.
 const (
-	backlogWork = maxWork * 3 / 2 // above maxWork, because that is how a Pacer recognizes such a round
-	longWork    = 8 * maxWork     // takes about 0.2 s of CPU time
-	excessShare = 2               // a round takes on this part of the excess
+	backlogWork   = maxWork * 3 / 2 // above ceiling, because that is how a Pacer recognizes such a round
+	longWork      = 8 * maxWork     // takes about 0.2 s of CPU time
+	excessDivisor = 2               // a round takes on the excess divided by this
 )
 
 // minTTL returns the lowest TTL of a class, in milliseconds.
@@ -62,7 +63,7 @@ func (c *class) rewind(number leasetable.Class) {
 	c.inserted = c.head
 }
 
-// insert notes a new row, and reports whether it is the first.
+// insert notes a new row, and reports whether it now has the earliest deadline.
 func (c *class) insert(d leasetable.Deadline) bool {
 	if d.Before(c.inserted) {
 		c.inserted = d
@@ -74,18 +75,18 @@ func (c *class) insert(d leasetable.Deadline) bool {
 	return first
 }
 
-// applied notes that leases whose time runs from since were applied at now.
-func (c *class) applied(number leasetable.Class, since, now uint64) {
-	if now <= since+minTTL(number)/stallShare {
+// noteApplied notes that leases whose time runs from since were applied at now.
+func (c *class) noteApplied(number leasetable.Class, since, now uint64) {
+	if now <= since+minTTL(number)/stallDivisor {
 		return
 	}
-	latest := stall{length: min(now-since+1, maxGrace), until: now + 2*minTTL(number)}
+	latest := stall{length: min(now-since+1, maxStall), until: now + 2*minTTL(number)}
 	c.stalls = slices.DeleteFunc(c.stalls, func(s stall) bool { return s.length <= latest.length })
 	c.stalls = append(c.stalls, latest)
 }
 
-// grace returns the stall that applies at present, or a zero one.
-func (c *class) grace(now uint64) stall {
+// currentStall returns the stall that applies at present, or a zero one.
+func (c *class) currentStall(now uint64) stall {
 	for len(c.stalls) > 0 && c.stalls[0].until <= now {
 		c.stalls = c.stalls[1:]
 	}
@@ -97,7 +98,7 @@ func (c *class) grace(now uint64) stall {
 
 // dueAt returns when the class may need a round.
 func (c *class) dueAt(now uint64) uint64 {
-	s := c.grace(now)
+	s := c.currentStall(now)
 	return max(c.notBefore, c.head.At, min(c.head.At+s.length, s.until))
 }
 
@@ -112,13 +113,13 @@ func (c *class) limit(delay uint64) uint64 {
 	if !c.behind {
 		return maxWork
 	}
-	var allowed, maxWork uint64 = maxDebt, longWork
+	var allowed, ceiling uint64 = maxDebt, longWork
 	if delay > minTTL(c.head.Class) {
 		allowed = 0
-		maxWork = command.LimitRangeKeys
+		ceiling = command.LimitRangeKeys
 	}
-	c.excess = min(c.excess, allowed+excessShare*(maxWork-backlogWork)) // so that rounds shrink soon after the writers slow down
-	return backlogWork + (c.excess-min(c.excess, allowed))/excessShare
+	c.excess = min(c.excess, allowed+excessDivisor*(ceiling-backlogWork)) // so that rounds shrink soon after the writers slow down
+	return backlogWork + (c.excess-min(c.excess, allowed))/excessDivisor
 }
 
 // startRound begins a round for the leases that are due by until.
@@ -130,13 +131,13 @@ func (c *class) startRound(t *diskTerm, until uint64) *diskRound {
 	return r
 }
 
-// read notes what a round has found. The head stays at its first lease until the next round finds
+// noteRound notes what a round has found. The head stays at its first lease until the next round finds
 // that gone, so no result of apply, and no lost entry, can make the expirer skip a lease.
-func (c *class) read(r *diskRound) {
+func (c *class) noteRound(r *diskRound) {
 	c.head = r.head
 	c.insert(c.inserted)
 	c.behind = r.full
-	c.excess -= min(c.excess, r.work*2/3) // more than a Pacer lets the writers add, and less than the round ends
+	c.excess -= min(c.excess, r.work*2/3) // more than a Pacer lets the writers add, and less than the round removes
 	if !c.behind {
 		c.excess = 0
 	}
@@ -148,8 +149,8 @@ func (c *class) read(r *diskRound) {
 	c.stuck = c.refusals > maxRefusals || (c.refusals > 0 && !r.soon)
 }
 
-// failed notes a round that could not read the class. Any error but damage may pass.
-func (c *class) failed(err error) {
+// noteReadError notes a round that could not read the class. Any error except corruption may be temporary.
+func (c *class) noteReadError(err error) {
 	c.refusals++
 	c.stuck = c.refusals > maxRefusals || errors.Is(err, kv.ErrCorrupt)
 }

@@ -160,7 +160,7 @@ func (x *expirer) changed(l leasetable.Lease, before leasetable.Listing, added u
 	if l.Runs() && l.Since != c.newest {
 		c.newest = l.Since
 		now, _ := x.disk.runningTime(x.term.number)
-		c.applied(deadline.Class, uint64(l.Since), now)
+		c.noteApplied(deadline.Class, uint64(l.Since), now)
 	}
 	if c.insert(deadline) {
 		wait.Wake(x.wake)
@@ -211,7 +211,7 @@ type diskRound struct {
 	class   *class // nil if the round only logs the running time
 	from    leasetable.Deadline
 	until   uint64 // the latest deadline that is due
-	limit   uint64 // on work; see maxWork
+	limit   uint64 // on work; see ceiling
 	awaited bool   // calls wait for the overdue leases of the class
 
 	head    leasetable.Deadline // the first row that was found
@@ -249,7 +249,7 @@ func (x *expirer) next() (_ *diskRound, idle time.Duration) {
 			t.blocked = true
 		}
 		if at <= now {
-			return c.startRound(t, min(now-c.grace(now).length, oldest.since)), 0
+			return c.startRound(t, min(now-c.currentStall(now).length, oldest.since)), 0
 		}
 		first = min(first, at)
 	}
@@ -287,13 +287,13 @@ func (x *expirer) serve(ctx context.Context, r *diskRound) {
 	err := x.disk.deadlines(ctx, r.from, func(l leasetable.Listing) bool { return r.take(l, x) })
 	if err != nil {
 		x.mu.Lock()
-		r.class.failed(err)
+		r.class.noteReadError(err)
 		x.mu.Unlock()
 		x.postponeClass(r, spacePause)
 		return
 	}
 	x.mu.Lock()
-	r.class.read(r)
+	r.class.noteRound(r)
 	x.mu.Unlock()
 	if len(r.due) == 0 {
 		if r.refused > 0 || r.spared {

@@ -38,7 +38,7 @@ func (withoutSpace) deadlines(_ context.Context, from leasetable.Deadline, visit
 	return nil
 }
 
-func TestOverdueLeaseIsAwaitedBrieflyIfItHasRoomSoon(t *testing.T) {
+func TestOverdueLeaseIsAwaitedBrieflyIfItHasSpaceSoon(t *testing.T) {
 	for soon, want := range map[bool]time.Duration{false: 0, true: 3 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -19,7 +19,7 @@ import (
 //
 // Each member learns all that it needs from the entries that it applies:
 //
-//   - A round with several leases exceeds maxWork only if the round before it has left leases that
+//   - A round with several leases exceeds ceiling only if the round before it has left leases that
 //     were due. So the size of a round tells whether its class is behind.
 //   - While a class is behind, it has a debt. The leases and keys that any member adds raise the
 //     debt, and each round lowers it by half of its work. A renewal adds nothing, but only apply
@@ -36,7 +36,7 @@ type Pacer struct {
 	stopped bool
 }
 
-// These limits on the debt are in units of work, like maxWork. The limit for small writes leaves
+// These limits on the debt are in units of work, like ceiling. The limit for small writes leaves
 // space for a large write of each member, so that a login does not wait behind a bulk load.
 const (
 	debtForLarge = maxWork

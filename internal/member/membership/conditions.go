@@ -96,7 +96,7 @@ func (mgr *Manager) Successor() kv.Member {
 // Will says whether this member would take the place of a leader that is gone.
 func (mgr *Manager) Will() transport.Will {
 	switch {
-	case mgr.MayVote() != nil, !mgr.cfg.Node.IsVoter(mgr.cfg.ID), mgr.standing.get().Stopping, mgr.cfg.Dir.Denies(condition.Grade.MayLead) != nil:
+	case mgr.MayVote() != nil, !mgr.cfg.Node.IsVoter(mgr.cfg.ID), mgr.standing.get().Stopping, mgr.cfg.Dir.Require(condition.Grade.MayLead) != nil:
 		return transport.Declines
 	case mgr.cfg.AvoidLeading:
 		return transport.Reluctant
@@ -159,7 +159,7 @@ func (mgr *Manager) Succeeded(ctx context.Context) bool {
 	}
 	// A leader serves a read only once it has applied the entries of earlier terms. A leader of too few
 	// voters serves none, but has done so for its demotions.
-	if !mgr.HasFewVoters() && mgr.cfg.Dir.Denies(condition.Grade.MayApply) == nil && mgr.cfg.Node.Barrier(ctx, ctx) != nil {
+	if !mgr.HasFewVoters() && mgr.cfg.Dir.Require(condition.Grade.MayApply) == nil && mgr.cfg.Node.Barrier(ctx, ctx) != nil {
 		return false
 	}
 	p := mgr.conditionOf(ctx, kv.Member{ID: id, Addr: addr})

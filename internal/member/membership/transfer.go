@@ -36,7 +36,7 @@ func (m *members) transfer(ctx context.Context, table kv.Membership, to string) 
 	}
 	if to == "" {
 		x = m.mgr.Successor()
-	} else if err := m.mgr.conditionOf(ctx, x).Denies(condition.Grade.MayLead); err != nil {
+	} else if err := m.mgr.conditionOf(ctx, x).Require(condition.Grade.MayLead); err != nil {
 		return m.not(fmt.Errorf("%w: %s cannot lead: %v", kv.ErrUnsafeChange, to, err))
 	}
 	select {

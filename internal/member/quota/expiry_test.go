@@ -30,7 +30,7 @@ func TestRoundOfExpiryIsBounded(t *testing.T) {
 	}
 }
 
-func TestExpiryHasRoomSoonUnlessADiskIsFull(t *testing.T) {
+func TestExpiryHasSpaceSoonUnlessADiskIsFull(t *testing.T) {
 	var q Quota
 	check := func(what string, bytes uint64, wantOK, wantSoon bool) {
 		t.Helper()

@@ -12,7 +12,7 @@ import (
 func (q *Quota) TrimLog() {
 	const notTrimmed = "could not free the space of the log"
 	q.trimming.Run(q.cfg.Ctx, func() {
-		if q.cfg.Dir.Denies(condition.Grade.MaySend) != nil || q.cfg.Failing.Pause(notTrimmed) > 0 { // a repair may need the entries
+		if q.cfg.Dir.Require(condition.Grade.MaySend) != nil || q.cfg.Failing.Pause(notTrimmed) > 0 { // a repair may need the entries
 			return
 		}
 		keep, tail := q.cfg.Dir.State.State().Index, int64(0)

@@ -8,7 +8,7 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-func TestDeletionRoom(t *testing.T) {
+func TestDeletionSpace(t *testing.T) {
 	for _, c := range []struct {
 		free, reserve int64
 		want          uint64
@@ -19,7 +19,7 @@ func TestDeletionRoom(t *testing.T) {
 	}
 }
 
-func TestLeastRoom(t *testing.T) {
+func TestLeastSpace(t *testing.T) {
 	lasting := func(reported []uint64) (reports []report) {
 		for _, freeBytes := range reported {
 			r := report{freeBytes: freeBytes}

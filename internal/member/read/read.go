@@ -89,8 +89,8 @@ func (r *Reader) barrier(ctx context.Context, o *kv.ReadOptions) error {
 	if err := CheckOptions(o); err != nil {
 		return err
 	}
-	if why := r.cfg.Dir.Denies(condition.Grade.MayApply); why != nil {
-		if r.cfg.Dir.Denies(condition.Grade.MayRead) == nil { // nothing can be written, so the state is up to date
+	if why := r.cfg.Dir.Require(condition.Grade.MayApply); why != nil {
+		if r.cfg.Dir.Require(condition.Grade.MayRead) == nil { // nothing can be written, so the state is up to date
 			if o.AtLeast > r.state.State().Revision {
 				return why
 			}

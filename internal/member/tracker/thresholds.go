@@ -70,7 +70,7 @@ func (p Peer) Lacks(registered bool, last uint64, now time.Time, timeout time.Du
 	case now.Sub(p.caughtUp) < timeouts.Steady.Of(timeout):
 		return "it has only just caught up"
 	}
-	if err := p.Condition.Denies(condition.Grade.MayBePromoted); err != nil {
+	if err := p.Condition.Require(condition.Grade.MayBePromoted); err != nil {
 		return err.Error()
 	}
 	return ""

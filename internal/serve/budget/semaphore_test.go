@@ -44,7 +44,7 @@ func use(t *testing.T, h *Hold, random *rand.Rand) {
 	}
 }
 
-func TestRoomIsNeitherLostNorLeftUnused(t *testing.T) {
+func TestSpaceIsNeitherLostNorLeftUnused(t *testing.T) {
 	for seed := range uint64(30) {
 		synctest.Test(t, func(t *testing.T) {
 			r := New(Config{
@@ -160,7 +160,7 @@ func TestFastClientsPassSlowCrowd(t *testing.T) {
 }
 
 // New clients keep arriving, and all turn out to be slow.
-func TestTrialsLeaveRoomForFastClients(t *testing.T) {
+func TestTrialsLeaveSpaceForFastClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := New(Config{Bytes: 16 * mib})
 		var known Client
@@ -175,7 +175,7 @@ func TestTrialsLeaveRoomForFastClients(t *testing.T) {
 	})
 }
 
-func TestOneClientCannotFillTheRoom(t *testing.T) {
+func TestOneClientCannotFillTheSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := New(Config{Bytes: 16 * mib})
 		var greedy Client

@@ -12,13 +12,14 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// single executes the write of an RPC that has only one, as a batch of one.
-func single(ctx context.Context, b Backend, w session.RemoteWrite) (*session.RemoteResult, error) {
+// writeOne executes one write, as a batch of one.
+func writeOne(ctx context.Context, b Backend, w session.RemoteWrite) (*session.RemoteResult, error) {
 	if w.Refused != nil {
 		return nil, notDone(w.Name(), w.Refused)
 	}
 	batch := &session.RemoteBatch{Writes: []session.RemoteWrite{w}}
 	done, err := b.Write(ctx, batch)
+	// Write sets Refused if the caller lacks the right.
 	if why := batch.Writes[0].Refused; why != nil { // without the leader's address, which a refused caller must not learn
 		return nil, notDone(w.Name(), why)
 	}
@@ -35,7 +36,7 @@ func single(ctx context.Context, b Backend, w session.RemoteWrite) (*session.Rem
 // the limit, it returns an error with the outcome "done", because gRPC's own error would not tell
 // the client whether the write was executed.
 func respond[M proto.Message](ctx context.Context, b Backend, w session.RemoteWrite, build func(*session.RemoteResult) M) (none M, _ error) {
-	res, err := single(ctx, b, w)
+	res, err := writeOne(ctx, b, w)
 	if err != nil {
 		return none, err
 	}

@@ -19,7 +19,7 @@ type textServer struct {
 }
 
 func (s *textServer) Set(ctx context.Context, req *replkvv1.TextSetRequest) (*replkvv1.TextSetResponse, error) {
-	if _, err := single(ctx, s.b, setOf(&replkvv1.SetRequest{Key: []byte(req.GetKey()), Value: []byte(req.GetValue())})); err != nil {
+	if _, err := writeOne(ctx, s.b, setOf(&replkvv1.SetRequest{Key: []byte(req.GetKey()), Value: []byte(req.GetValue())})); err != nil {
 		return nil, err
 	}
 	return &replkvv1.TextSetResponse{Success: true}, nil
@@ -42,7 +42,7 @@ func (s *textServer) Get(ctx context.Context, req *replkvv1.TextGetRequest) (*re
 
 // Delete succeeds even if the key does not exist.
 func (s *textServer) Delete(ctx context.Context, req *replkvv1.TextDeleteRequest) (*replkvv1.TextDeleteResponse, error) {
-	if _, err := single(ctx, s.b, deleteOf(&replkvv1.DeleteRequest{Key: []byte(req.GetKey())})); err != nil {
+	if _, err := writeOne(ctx, s.b, deleteOf(&replkvv1.DeleteRequest{Key: []byte(req.GetKey())})); err != nil {
 		return nil, err
 	}
 	return &replkvv1.TextDeleteResponse{Success: true}, nil

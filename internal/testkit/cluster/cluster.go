@@ -185,7 +185,7 @@ func (c *Cluster) config(i int) (replkv.Config, hook.Edges) {
 		}
 	}
 	// A test keeps its handles when it adds members, so the first member cannot restart with Join.
-	bridge.BootstrapOf(&cfg).FirstMemberAdmits = c.Bootstrapped == 1
+	bridge.BootstrapOf(&cfg).SoleMemberMayGrow = c.Bootstrapped == 1
 	if c.Config != nil {
 		c.Config(i, &cfg)
 	}

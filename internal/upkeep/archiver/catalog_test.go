@@ -265,7 +265,7 @@ func TestBaseBeforeDoubtedOne(t *testing.T) {
 	}
 }
 
-func TestLeaderOvertakesFounder(t *testing.T) {
+func TestLeaderOvertakesInitialMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &membucket.Bucket{}
 		draw(t, b, noon, "t: 1 2-4")

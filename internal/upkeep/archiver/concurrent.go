@@ -78,8 +78,8 @@ func (w *concurrentWriterDetector) detect(ctx context.Context, own string) error
 	w.update(func(*archive.Status) {
 		w.alarm = alarm
 		if tips[own].NewestObject() != nil {
-			w.comparedTimeline = own
-			w.everCompared = true
+			w.forkCheckedTimeline = own
+			w.everForkChecked = true
 		}
 	})
 	if err == nil {

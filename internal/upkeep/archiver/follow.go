@@ -51,7 +51,7 @@ func (f *followerMonitor) step(ctx context.Context) {
 		return
 	}
 	if err != nil {
-		f.update(func(*archive.Status) { f.polled = true }) // an outage of the archive alone must not keep a member from being ready
+		f.update(func(*archive.Status) { f.firstBaseCheckTried = true }) // an outage of the archive alone must not keep a member from being ready
 	}
 	f.checkLag(newest.at, end, err)
 }

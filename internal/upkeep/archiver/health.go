@@ -44,7 +44,7 @@ func (u *Uploader) updateHealth(own *catalog.OwnerRecord, p *catalog.Plan) {
 		}
 		u.graceUntil = time.Time{}
 		restored := own.Origin.Timeline != "" && !own.Origin.HasBranchPoint() && !own.Split
-		u.awaitsFirstBase, u.polled = p == nil && (u.awaitsFirstBase || (restored && !u.polled)), true
+		u.awaitsFirstBase, u.firstBaseCheckTried = p == nil && (u.awaitsFirstBase || (restored && !u.firstBaseCheckTried)), true
 	})
 }
 

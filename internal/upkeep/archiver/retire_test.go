@@ -71,7 +71,7 @@ func TestNewestPointSkipsOldChunks(t *testing.T) {
 	}
 }
 
-func TestFoundersHearWritersWithoutSigns(t *testing.T) {
+func TestInitialMembersHearWritersWithoutSigns(t *testing.T) {
 	for changed, alive := range map[string]bool{"a: 4-5": true, "a: 9": true, "new:": true, "a: 3": false, "old: 2-3": false} {
 		synctest.Test(t, func(t *testing.T) {
 			b := &membucket.Bucket{}

@@ -22,16 +22,16 @@ type archiveHealth struct {
 	wasUnreliable bool        // unreliable was set before the restart, so no new grace period applies
 	seenRevision  kv.Revision // the newest revision that this member, as a follower, has found in the archive
 	// awaitsFirstBase is true if the cluster was restored without a branch point, so that none of
-	// its writes can be restored until its first base backup. polled is true once the member has
-	// tried to find that out.
-	awaitsFirstBase, polled bool
-	alarm                   catalog.Alarm
-	comparedTimeline        string         // the own timeline, once this leader has computed alarm from a listing with its data
-	everCompared            bool           // comparedTimeline has been set since Open
-	restoredFrom            catalog.Origin // zero unless this member's own directory was restored
-	livenessAlarm           catalog.Alarm  // set if too many liveness markers cannot be deleted
-	publishedSuspectUpTo    uint64         // the highest savedState.SuspectUpTo that needs no further marker in the archive
-	successor               string         // the timeline of a restored cluster that has replaced this one; set only without a leader
+	// its writes can be restored until its first base backup. firstBaseCheckTried is true once the
+	// member has tried to find that out, even if it failed.
+	awaitsFirstBase, firstBaseCheckTried bool
+	alarm                                catalog.Alarm
+	forkCheckedTimeline                  string         // the own timeline, once this leader has checked it for other branches
+	everForkChecked                      bool           // forkCheckedTimeline has been set since Open
+	restoredFrom                         catalog.Origin // zero unless this member's own directory was restored
+	livenessAlarm                        catalog.Alarm  // set if too many liveness markers cannot be deleted
+	publishedSuspectUpTo                 uint64         // the highest savedState.SuspectUpTo that needs no further marker in the archive
+	successor                            string         // the timeline of a restored cluster that has replaced this one; set only without a leader
 	// planTimelines has the objects of the timelines that a restore of the newest data reads, as of
 	// the latest full check.
 	planTimelines map[string]*catalog.TimelineObjects
@@ -40,7 +40,7 @@ type archiveHealth struct {
 // initialHealth returns what a starting member assumes about the archive until it has listed it.
 func initialHealth(m savedState, o catalog.Origin) archiveHealth {
 	fresh := m.Timeline == ""
-	v := archiveHealth{wasUnreliable: m.Unreliable, awaitsFirstBase: m.AwaitsFirstBase || (fresh && o.Timeline != "" && !o.HasBranchPoint()), polled: !fresh || o.Timeline != ""}
+	v := archiveHealth{wasUnreliable: m.Unreliable, awaitsFirstBase: m.AwaitsFirstBase || (fresh && o.Timeline != "" && !o.HasBranchPoint()), firstBaseCheckTried: !fresh || o.Timeline != ""}
 	v.restoredFrom = o
 	if m.Unreliable || (fresh && !o.HasBranchPoint()) {
 		// A member that was just restored up to a branch point has read all the objects that lead
@@ -54,19 +54,20 @@ func initialHealth(m savedState, o catalog.Origin) archiveHealth {
 // archive.Status.
 type Report struct {
 	Alarm catalog.Alarm
-	// Exposed says why a restore might not return this cluster's current data. Unlike an Alarm, the
+	// RestoreAtRisk says why a restore might not return this cluster's current data. Unlike an Alarm, the
 	// cluster resolves it without an operator.
-	Exposed error
-	// Withholds is true if the member must not report itself as ready yet, because its cluster was
+	RestoreAtRisk error
+	// BlocksReadiness is true if the member must not report itself as ready yet, because its cluster was
 	// restored and may have no base backup that new writes could follow.
-	Withholds bool
+	BlocksReadiness bool
 	// Superseded is set if a cluster that was restored from the archive has replaced this one.
 	Superseded error
 }
 
 // restoredFromOldData reports whether st was restored from data below format 4, and so without a
-// branch point. Such data has no running time from before the present term. A newly joined member knows
-// no more until it has polled the archive.
+// branch point. A revision above BootstrapGap shows the restore. Such data brings no clock, so all
+// running time is that of the present term. A newly joined member has only this evidence until it has
+// polled the archive.
 func restoredFromOldData(st *store.State) bool {
 	c := &st.Clock
 	return st.Revision > command.BootstrapGap && c.Running == c.Led
@@ -74,32 +75,32 @@ func restoredFromOldData(st *store.State) bool {
 
 // Report returns the archive's condition for the health check. It does not block.
 func (u *Uploader) Report() Report {
-	st, unproven := u.cfg.State.State(), u.decryption.hasUnverifiedKey(u.encryptionKey)
+	st, keyUnverified := u.cfg.State.State(), u.decryption.hasUnverifiedKey(u.encryptionKey)
 	_, _, leads := u.cfg.Node.Leader()
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	r := Report{Alarm: u.worstAlarm(), Exposed: u.unreliable, Superseded: supersededBy(u.successor),
-		Withholds: u.awaitsFirstBase || (!u.polled && restoredFromOldData(&st))}
+	r := Report{Alarm: u.worstAlarm(), RestoreAtRisk: u.unreliable, Superseded: supersededBy(u.successor),
+		BlocksReadiness: u.awaitsFirstBase || (!u.firstBaseCheckTried && restoredFromOldData(&st))}
 	if time.Now().Before(u.graceUntil) && !u.status.Uploading {
-		r.Exposed = nil
+		r.RestoreAtRisk = nil
 	}
 	switch {
-	case r.Exposed != nil:
+	case r.RestoreAtRisk != nil:
 	case u.saved.SuspectUpTo != 0 || u.cfg.Dir.HasDiffered():
-		r.Exposed = catalog.ErrSuspectBase
+		r.RestoreAtRisk = catalog.ErrSuspectBase
 	case u.archived.at.Before(u.baseListedAt) && u.lag() > u.cfg.Archive.MaxLoss:
 		// The grace period for a lag is meant for outages, not for the backlog after a base backup.
-		r.Exposed = catalog.ErrBacklog
+		r.RestoreAtRisk = catalog.ErrBacklog
 	case leads && (!u.status.Uploading || u.archived.state.Revision < u.inheritedRevision):
 		// A new leader cannot know how old the writes are that its predecessor has not archived, so
 		// an outage has no grace period.
-		r.Exposed = catalog.ErrNewLeader
-	case leads && (u.comparedTimeline == "" || u.comparedTimeline != u.status.Timeline) && (u.errs[uploadTask] == nil || u.mayHaveForked()):
+		r.RestoreAtRisk = catalog.ErrNewLeader
+	case leads && (u.forkCheckedTimeline == "" || u.forkCheckedTimeline != u.status.Timeline) && (u.errs[uploadTask] == nil || u.mayHaveForked()):
 		// After a recovery, the new timeline is a second branch, and a restore fails until the
 		// other one is retired.
-		r.Exposed = errors.New("this leader has not looked for other branches in the archive yet")
-	case unproven && u.cfg.Archive.RestoreEmpty:
-		r.Exposed = errors.New("this member has not tried its keys on the archive yet")
+		r.RestoreAtRisk = errors.New("this leader has not looked for other branches in the archive yet")
+	case keyUnverified && u.cfg.Archive.RestoreEmpty:
+		r.RestoreAtRisk = errors.New("this member has not tried its keys on the archive yet")
 	}
 	return r
 }
@@ -112,7 +113,7 @@ func (u *Uploader) mayHaveForked() bool {
 	if own := u.metadata.NewestRecord[u.saved.Timeline]; own != nil {
 		o = own.Origin
 	}
-	return !u.everCompared && o.Timeline != "" && !o.AutoRestored
+	return !u.everForkChecked && o.Timeline != "" && !o.AutoRestored
 }
 
 var errSuperseded = errors.New("a cluster that was restored from the archive has taken the place of this one")

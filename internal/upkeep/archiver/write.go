@@ -88,7 +88,7 @@ func (u *Uploader) write(ctx context.Context, term uint64) {
 		u.inheritedRevision = inherited
 		u.ledTerm = max(u.ledTerm, term)
 		u.archived = (chunkBoundary{at: w.began})
-		u.comparedTimeline = ""
+		u.forkCheckedTimeline = ""
 		if !u.saved.BehindSince.IsZero() && u.saved.BehindSince.Before(w.began) {
 			u.archived.at = u.saved.BehindSince
 		}

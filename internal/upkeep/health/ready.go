@@ -50,7 +50,7 @@ func Serving(ctx context.Context, m Member, set func(serving bool)) {
 	defer set(false)
 	for ready, served := false, false; ctx.Err() == nil; {
 		_, changed := m.Leader()
-		ready = ready || (m.Read(ctx) == nil && m.Facts().Held == "" && !m.Facts().Archive.Withholds)
+		ready = ready || (m.Read(ctx) == nil && m.Facts().Held == "" && !m.Facts().Archive.BlocksReadiness)
 		id, _ := m.Leader()
 		if now := ready && id != "" && takesCalls(m.Facts()); now != served && ctx.Err() == nil {
 			set(now)

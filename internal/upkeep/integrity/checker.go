@@ -132,7 +132,7 @@ func (chk *Checker) Run(ctx context.Context) error {
 			select {
 			case <-ctx.Done():
 				return
-			case <-chk.cfg.Dir.Damaged():
+			case <-chk.cfg.Dir.DamageFound():
 				chk.cfg.FSM.Degraded()
 				wait.Wake(chk.wake)
 			}

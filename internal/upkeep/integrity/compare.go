@@ -35,12 +35,12 @@ var subjects = []peerpb.Subject{peerpb.Subject_SUBJECT_CHAIN, peerpb.Subject_SUB
 
 // comparer compares this member's state with those of the others.
 type comparer struct {
-	cfg   *Config
-	rate  *transfer.Rate
-	found chan<- struct{} // signaled when this member has been outvoted
-	hurry chan struct{}   // ends the pause between two rounds; capacity 1
-	busy  wait.Lock       // held while all data is being compared
-	turn  turn
+	cfg         *Config
+	rate        *transfer.Rate
+	damageFound chan<- struct{} // signaled when this member has been outvoted
+	hurry       chan struct{}   // ends the pause between two rounds; capacity 1
+	busy        wait.Lock       // held while all data is being compared
+	turn        turn
 
 	mu          sync.Mutex       // guards the fields below
 	status      ComparisonStatus // without Unknown and Difference
@@ -81,7 +81,7 @@ type difference struct {
 }
 
 func newComparer(cfg *Config, rate *transfer.Rate, found chan<- struct{}) *comparer {
-	return &comparer{cfg: cfg, rate: rate, found: found, hurry: make(chan struct{}, 1), busy: wait.NewLock(), differences: map[peerpb.Subject]*difference{},
+	return &comparer{cfg: cfg, rate: rate, damageFound: found, hurry: make(chan struct{}, 1), busy: wait.NewLock(), differences: map[peerpb.Subject]*difference{},
 		chainUnknown: "the members have not been compared yet"}
 }
 
@@ -231,13 +231,13 @@ func (c *comparer) acceptMajority(generation uint64, r *round) {
 			return nil
 		}
 		c.cfg.Logger.Error("this member differs from the majority, and serves no reads until it has been repaired", "error", r.difference)
-		return c.cfg.Dir.Outvote(r.majority, r.difference)
+		return c.cfg.Dir.MarkDiverged(r.majority, r.difference)
 	})
 	if err != nil && !errors.Is(err, ErrReplaced) {
 		c.cfg.Logger.Error("could not record that this member differs; the next start will not know", "error", err)
 	}
 	c.cfg.FSM.Degraded()
-	wait.Wake(c.found)
+	wait.Wake(c.damageFound)
 }
 
 // forget drops a difference after a comparison that has found none, if that has covered it. If one

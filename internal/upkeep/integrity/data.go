@@ -93,9 +93,9 @@ func (c *comparer) data(ctx context.Context, why purpose) (answered []string, er
 // unfit returns why this member must end a comparison, or nil.
 func (c *comparer) unfit(pastDamage bool, r *round) error {
 	if pastDamage {
-		return c.cfg.Dir.Denies(condition.Grade.MayCompare)
+		return c.cfg.Dir.Require(condition.Grade.MayCompare)
 	}
-	return cmp.Or(r.ownDamage(), c.cfg.Dir.Denies(condition.Grade.MaySend))
+	return cmp.Or(r.ownDamage(), c.cfg.Dir.Require(condition.Grade.MaySend))
 }
 
 // itemWalk is a comparison of the keys from from up to at least to, or to the end if to is "".

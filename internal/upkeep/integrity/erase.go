@@ -100,7 +100,7 @@ func (e *eraser) unfit() error {
 	if err := e.report().Damage; err != nil {
 		return err
 	}
-	return e.cfg.Dir.Denies(condition.Grade.MaySend)
+	return e.cfg.Dir.Require(condition.Grade.MaySend)
 }
 
 func (e *eraser) awaitTurn(ctx context.Context) error {

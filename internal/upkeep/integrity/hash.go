@@ -26,7 +26,7 @@ type hashed struct {
 
 // hash returns this member's answer to a request.
 func (c *comparer) hash(ctx context.Context, req *peerpb.CompareRequest) (hashed, error) {
-	if err := c.cfg.Dir.Denies(condition.Grade.MayCompare); err != nil {
+	if err := c.cfg.Dir.Require(condition.Grade.MayCompare); err != nil {
 		return hashed{}, err
 	}
 	brief, cancel := context.WithTimeout(ctx, c.cfg.allows(timeouts.Hash))

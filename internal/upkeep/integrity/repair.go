@@ -37,7 +37,7 @@ func (chk *Checker) RepairStatus() RepairStatus {
 	chk.mu.Lock()
 	defer chk.mu.Unlock()
 	s := chk.status
-	s.Refusal = chk.cfg.Dir.Denies(condition.Grade.MayApply)
+	s.Refusal = chk.cfg.Dir.Require(condition.Grade.MayApply)
 	s.Running = chk.fetching.Load()
 	s.Kept = slices.Clone(s.Kept)
 	return s

@@ -56,18 +56,18 @@ func finished(result error) bool { return result == nil || errors.Is(result, kv.
 
 // scrubber runs one scrub at a time.
 type scrubber struct {
-	cfg      *Config
-	rate     *transfer.Rate
-	compares *comparer
-	found    chan<- struct{}             // signaled when a scrub has found damage or a difference
-	status   atomic.Pointer[ScrubStatus] // without Damage; only run replaces it
-	requests chan chan error
-	called   chan struct{} // ends the pause of a scheduled scrub; capacity 1
-	callers  atomic.Int32  // how many are waiting to send a request
+	cfg         *Config
+	rate        *transfer.Rate
+	compares    *comparer
+	damageFound chan<- struct{}             // signaled when a scrub has found damage or a difference
+	status      atomic.Pointer[ScrubStatus] // without Damage; only run replaces it
+	requests    chan chan error
+	called      chan struct{} // ends the pause of a scheduled scrub; capacity 1
+	callers     atomic.Int32  // how many are waiting to send a request
 }
 
 func newScrubber(cfg *Config, rate *transfer.Rate, compares *comparer, found chan<- struct{}) *scrubber {
-	s := &scrubber{cfg: cfg, rate: rate, compares: compares, found: found, called: make(chan struct{}, 1), requests: make(chan chan error)}
+	s := &scrubber{cfg: cfg, rate: rate, compares: compares, damageFound: found, called: make(chan struct{}, 1), requests: make(chan chan error)}
 	s.status.Store(&ScrubStatus{Passed: cfg.Dir.Scrubbed})
 	return s
 }
@@ -183,7 +183,7 @@ func (s *scrubber) scrub(ctx context.Context, compare func(context.Context) erro
 		if dir.Damage() != nil || s.compares.dispute() != nil { // a member that is outvoted keeps its own record
 			unrecorded = dir.RecordDamage()
 		}
-		wait.Wake(s.found)
+		wait.Wake(s.damageFound)
 	}
 	if unrecorded != nil {
 		s.cfg.Logger.Warn("could not record the result of the scrub", "error", unrecorded)

@@ -88,7 +88,7 @@ func (c *comparer) accepts() bool { return c.turn.passed.Load() && c.undoubted()
 
 // undoubted reports whether nothing about this member's state calls for a comparison of its own.
 func (c *comparer) undoubted() bool {
-	return !c.cfg.Dir.NeedsComparison() && c.cfg.Dir.Denies(condition.Grade.MaySend) == nil && c.report().Difference == nil
+	return !c.cfg.Dir.NeedsComparison() && c.cfg.Dir.Require(condition.Grade.MaySend) == nil && c.report().Difference == nil
 }
 
 // announcePassed tells the members of a comparison that it has passed. One that misses this makes

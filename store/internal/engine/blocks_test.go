@@ -2,7 +2,7 @@ package engine
 
 import "testing"
 
-func TestMemTablesLeaveRoomForBlocks(t *testing.T) {
+func TestMemTablesLeaveSpaceForBlocks(t *testing.T) {
 	const mib = 1 << 20
 	for _, want := range []struct{ cache, memTable, essential, blocks, borrowed int64 }{
 		{cache: 18, memTable: 2, essential: 100, blocks: 5},
