@@ -28,6 +28,8 @@ type subStore struct {
 	Lessor
 }
 
+var _ interface{ Done() <-chan struct{} } = subStore{}
+
 // Done lets a session notice that the store has been closed.
 func (s subStore) Done() <-chan struct{} {
 	if closer, ok := s.Lessor.(interface{ Done() <-chan struct{} }); ok {

@@ -11,7 +11,8 @@ type txSteps struct {
 
 // AddStep adds a nested transaction, which runs in the commit after the writes of t. Its conditions
 // are evaluated only then, so they cause no conflict. The reads of t do not see what it writes.
-// Package queue uses it to put a job into the line of its group.
+// It must not put a key that t also puts, or the commit fails. The caller does not learn which
+// branch has run. Package queue uses it to put a job into the line of its group.
 //
 // AddStep calls build once. name is random, and the same for all steps of a Tx. n counts them from 0.
 func (t *Tx) AddStep(build func(name string, n int) Txn) error {

@@ -77,7 +77,7 @@ func (t *txnRun) holdOld(key []byte, lease uint64) error {
 		return cmp.Or(err, kv.ErrLeaseNotFound)
 	}
 	rules := t.a.oldRules()
-	if t.whole == nil { // a single Set; a transaction makes space before it begins
+	if t.whole == nil { // a single Set; a transaction makes room before it begins
 		if err := rules.MakeSpace(lease, string(key)); err != nil {
 			return err
 		}
@@ -92,7 +92,7 @@ func (t *txnRun) holdOld(key []byte, lease uint64) error {
 	return err
 }
 
-// openOldSession opens a session by the old rules, which always make space for it.
+// openOldSession opens a session by the old rules, which always make room for it.
 func (a *applier) openOldSession(s *session) error {
 	for len(a.sessions.byID) >= format0.MaxSessions {
 		oldest := format0.Evict(func(yield func(command.SessionID, format0.Use) bool) {

@@ -46,7 +46,7 @@ func (s raftServer) InstallSnapshot(rpc pb.RaftTransport_InstallSnapshotServer) 
 		err = cmp.Or(s.t.credible(cmd.Term, cmd.LastLogIndex), s.t.follows(cmd.Term))
 	}
 	if err == nil {
-		err = consistent(ctx, s.t, leaderChecker.CheckSnapshot, cmd)
+		err = consistent(ctx, s.t, LeaderChecker.CheckSnapshot, cmd)
 	}
 	if err != nil {
 		return err

@@ -32,7 +32,11 @@ func GrantOptions(ttl time.Duration, opts []kv.GrantOption) (kv.GrantOptions, er
 	}
 	o.ID = cmp.Or(o.ID, DrawLeaseID())
 	err := cmp.Or(kv.ValidateLeaseTTL(ttl), o.ID.Validate())
-	if err == nil && (o.Remaining < 0 || o.Remaining > ttl) {
+	switch {
+	case err != nil:
+	case o.Remaining != 0 && !o.Recreate:
+		err = fmt.Errorf("%w: GrantOptions.Remaining needs Recreate", kv.ErrInvalidArgument)
+	case o.Remaining < 0 || o.Remaining > ttl:
 		err = fmt.Errorf("%w: the remaining time is %v, but must be between 0 and the TTL of %v", kv.ErrInvalidArgument, o.Remaining, ttl)
 	}
 	return o, err

@@ -1,6 +1,8 @@
 package kvimpl
 
 import (
+	"time"
+
 	"github.com/replkv/replkv/internal/base/hint"
 	"github.com/replkv/replkv/kv"
 )
@@ -13,6 +15,13 @@ type owned struct {
 	setup   *kv.Txn  // nil in a View
 	holders *holders // nil in a View
 }
+
+var _ interface {
+	AddSetup(kv.Compare, kv.Op)
+	ExplainEnd(error) error
+	LendHolder(string, time.Duration, func(kv.KV) (kv.Item, func(), error)) (kv.Item, error)
+	Serves(kv.KV) (yes, known bool)
+} = owned{}
 
 // AddSetup names two steps of a Tx that package kv has added, and needs only once. If the store
 // refuses the Tx as too large, Update commits these steps alone, and runs its function again. If

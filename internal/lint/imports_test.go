@@ -37,6 +37,10 @@ var importRules = []importRule{
 		but: []string{".", "internal/upkeep", "statuspage"}, never: []string{"./internal/upkeep"},
 	},
 	{
+		why: "upkeep watches over the member, and knows no remote clients",
+		in:  []string{"internal/upkeep"}, never: []string{"./internal/serve"},
+	},
+	{
 		why: "serve gets the store as an interface",
 		in:  []string{"internal/serve"}, never: []string{"./store", "./transport"},
 	},
@@ -219,6 +223,7 @@ func TestImportsPlanted(t *testing.T) {
 		{"kv", "google.golang.org/grpc/codes", "package kv imports google.golang.org/grpc/codes"},
 		{"kv", module + "/internal/command", "package kv imports"},
 		{"internal/serve/service", module + "/internal/upkeep/integrity", "correct without upkeep"},
+		{"internal/upkeep/health", module + "/internal/serve/service", "knows no remote clients"},
 		{"internal/serve/service", module + "/store", "serve gets the store"},
 		{"internal/member/lease", module + "/internal/bridge", "the bridge leads from outside"},
 		{"internal/member/condition", module + "/store", "pure functions"},

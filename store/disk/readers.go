@@ -53,7 +53,7 @@ func (p *readerPool) adopt(file vfs.File, reopen func() (vfs.File, error)) *pool
 	return f
 }
 
-// install gives f, which the caller uses, a descriptor unless it has one by now. It makes space for
+// install gives f, which the caller uses, a descriptor unless it has one by now. It makes room for
 // it.
 func (f *pooledFile) install(file vfs.File) vfs.File {
 	p, limit := f.pool, f.pool.limit()

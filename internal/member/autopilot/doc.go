@@ -11,7 +11,7 @@
 //   - An empty member belongs to no cluster yet. It finds its peers in a static list
 //     (Settings.List), or by resolving the DNS names in Settings.Join.
 //   - To bootstrap a cluster is to write the first entry of its raft log. The members that do so
-//     are the initial members, or initial members.
+//     are the initial members.
 //   - A history ID, called lineage in the API, is a random ID that a cluster gets each time it is
 //     bootstrapped or restored. It tells two clusters apart even if they have the same cluster ID.
 //   - A spare is a non-voting member (a learner) that the leader may promote to replace a voter.

@@ -266,7 +266,7 @@ func (r *decisionRound) archiveListingDue() bool {
 
 // restoreStep returns a step if the archive keeps the member from bootstrapping an empty cluster:
 // the archive cannot be listed, it has data that the member does not restore, or the initial member
-// with the lowest ID must first decide whether to restore. initial members are the initial members sorted
+// with the lowest ID must first decide whether to restore. initialMembers are sorted
 // by ID, or nil if they are not ready. begun is true if the first of them has already bootstrapped
 // the cluster.
 func (r *decisionRound) restoreStep(initialMembers []kv.Member, begun bool) (_ Step, ok bool) {

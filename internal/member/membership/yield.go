@@ -22,7 +22,7 @@ func (mgr *Manager) yield(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, mgr.allows(timeouts.Resign))
 	defer cancel()
 	if _, err := mgr.Ask(ctx, &peerpb.ChangeRequest{Kind: peerpb.ChangeKind_CHANGE_YIELD, Id: mgr.cfg.ID}); err != nil {
-		mgr.cfg.Logger.Warn("could not promote the members that remain", "error", dial.Plain(err))
+		mgr.cfg.Logger.Warn("could not make the members that remain the only voters", "error", dial.Plain(err))
 	}
 }
 

@@ -30,6 +30,8 @@ type Handler struct {
 	maxBatchBytes       int
 }
 
+var _ transport.LeaderChecker = (*Handler)(nil)
+
 // Lessor serves requests about leases on the leader. *lease.Leases implements it.
 type Lessor interface {
 	Serve(ctx context.Context, req *peerpb.LeasesRequest) (*peerpb.LeasesResponse, error)

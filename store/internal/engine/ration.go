@@ -31,7 +31,7 @@ func (u *unflushed) ended() { u.flushed.Store(u.flushing.Load()) }
 type rationedFS struct {
 	vfs.FS
 	freeBytes func() int64
-	ration    atomic.Int64 // what may be written before space is called again
+	ration    atomic.Int64 // what may be written before freeBytes is called again
 }
 
 // compactionCategory is Pebble's category for writes made by a compaction.

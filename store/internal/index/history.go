@@ -58,7 +58,7 @@ func (x *Index) Remove(ctx context.Context, compacted uint64, exact bool) (bool,
 	if err := exceptNoSpace(x.dropAllDeleted(ctx, edge), &x.uncleared); err != nil {
 		return false, err
 	}
-	if x.uncleared == nil { // otherwise the collector has to make space, and the next call goes on
+	if x.uncleared == nil { // otherwise the collector has to make room, and the next call goes on
 		x.cleared = max(x.cleared, edge)
 	}
 	x.swept.Store(max(x.swept.Load(), int64(compacted)))

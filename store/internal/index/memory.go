@@ -275,7 +275,7 @@ func (m *memory) block(n int) []byte {
 	return make([]byte, max(n, min(m.limit/8, blockBytes)))
 }
 
-// tidy makes space if the memory is full or young has more than maxKeys keys, by dropping keys that have not been used
+// tidy makes room if the memory is full or young has more than maxKeys keys, by dropping keys that have not been used
 // recently. It also drops old if young contains nearly all of its keys. No record may be marked as changed when tidy
 // is called. The caller must free the returned blocks, preferably without holding a lock, because
 // this takes 50 ms for a gigabyte.
