@@ -5,7 +5,7 @@ var ofRepairs = []mutant{
 	{
 		name: "a restart forgets that the state differs",
 		file: "internal/member/datadir/condition.go",
-		old:  "disk.Mark(d.cfg.FS, d.cfg.path(differsName))",
+		old:  "disk.Mark(d.cfg.FS, d.cfg.path(divergedNowName))",
 		new:  "disk.SyncDir(d.cfg.FS, d.cfg.Dir)",
 		by:   trial{pkg: "tests/cluster", run: "^TestCrashDuringRepair$", why: `no crash came between|served after the verdict`},
 	},
