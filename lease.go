@@ -234,9 +234,9 @@ func (db *DB) liveLeases(ctx context.Context, name string, rows []leasetable.Lea
 	return live, nil
 }
 
-// The rest of this file makes calls wait until a new leader has deleted the keys whose TTL had ended when its
-// term began. Reads do that in await. Writes do it before each attempt to commit, when they are
-// already admitted, so that MaxInFlightBytes limits them and Shutdown waits for them.
+// The rest of this file makes calls wait until a new leader has deleted the keys whose TTL had
+// ended when its term began. Reads do that in await. Writes do it before each attempt to commit,
+// when they are already admitted, so that MaxInFlightBytes limits them and Shutdown waits for them.
 
 // commitOwn commits a batch of this member's session.
 func (db *DB) commitOwn(ctx context.Context, raw []byte) (res *command.BatchResult, maybe bool, err error) {

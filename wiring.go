@@ -121,8 +121,8 @@ func (db *DB) openDir() (*datadir.Dir, error) {
 	return datadir.Open(c)
 }
 
-// newTransport creates the transport, which carries messages between members. It gets no request before its service is
-// registered, which happens after raft has started.
+// newTransport creates the transport, which carries messages between members. It gets no request
+// before its service is registered, which happens after raft has started.
 func (db *DB) newTransport() (*transport.Transport, error) {
 	id := db.dir.Identity.Recorded()
 	return transport.New(transport.Config{
@@ -397,7 +397,8 @@ func (db *DB) newLeases() *lease.Leases {
 	})
 }
 
-// newSession creates the session, which combines this member's writes into batches, and commits each batch once.
+// newSession creates the session, which combines this member's writes into batches, and commits
+// each batch once.
 func (db *DB) newSession() *session.Writer {
 	return session.New(session.Config{
 		MaxQueued:   db.cfg.MaxInFlightBytes,
@@ -411,7 +412,8 @@ func (db *DB) newSession() *session.Writer {
 	})
 }
 
-// newWriter creates the writer, which checks the writes of callers and clients, and may refuse or delay them.
+// newWriter creates the writer, which checks the writes of callers and clients, and may refuse or
+// delay them.
 func (db *DB) newWriter() *write.Writer {
 	return write.New(write.Config{
 		Limits:      db.cfg.writeLimits(),
@@ -479,7 +481,8 @@ func (db *DB) newUploader(start archiveStart) *archiver.Uploader {
 	})
 }
 
-// newFSM creates raft's FSM, which applies raft's entries to the state, and sends and installs snapshots.
+// newFSM creates raft's FSM, which applies raft's entries to the state, and sends and installs
+// snapshots.
 func (db *DB) newFSM(demand *transfer.Demand) *fsm {
 	var logBytes int64
 	if first, err := db.dir.Log.FirstIndex(); err == nil {
@@ -511,7 +514,8 @@ func (db *DB) newFSM(demand *transfer.Demand) *fsm {
 	}
 }
 
-// newChecker creates the checker, which scrubs the state, compares it with those of the other members, and repairs it.
+// newChecker creates the checker, which scrubs the state, compares it with those of the other
+// members, and repairs it.
 func (db *DB) newChecker(demand *transfer.Demand) *integrity.Checker {
 	return integrity.New(integrity.Config{
 		ID:              db.cfg.ID,
@@ -534,7 +538,8 @@ func (db *DB) newChecker(demand *transfer.Demand) *integrity.Checker {
 	})
 }
 
-// newObserver creates the observer, which tells these parts of the node's elections, followers and stalls.
+// newObserver creates the observer, which tells these parts of the node's elections, followers and
+// stalls.
 func (db *DB) newObserver() observer {
 	return observer{
 		members: db.members,

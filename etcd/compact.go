@@ -66,9 +66,9 @@ func (s *server) makeWatchable(ctx context.Context) {
 // keptBytes is how much data the extra revision of Compact may hold, apart from a single value.
 const keptBytes = 1 << 20
 
-// tooCostlyToKeep reports whether the events at rev cost too much to keep. They keep everything that rev
-// has deleted or replaced on disk, whereas etcd frees that. Operators rely on it when they delete a
-// large range and compact at the newest revision.
+// tooCostlyToKeep reports whether the events at rev cost too much to keep. They keep everything
+// that rev has deleted or replaced on disk, whereas etcd frees that. Operators rely on it when they
+// delete a large range and compact at the newest revision.
 func (s *server) tooCostlyToKeep(ctx context.Context, rev replkv.Revision) bool {
 	if s.db.Status().QuotaExceeded {
 		return true

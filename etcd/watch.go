@@ -23,8 +23,8 @@ import (
 const (
 	noWatch   = -1       // the watch ID in responses that do not belong to a single watch
 	maxShared = 16 << 10 // see sendShared
-	// maxRounds limits how often events may overtake a progress request. It is then dropped, as etcd drops one while a
-	// watch is behind.
+	// maxRounds limits how often events may overtake a progress request. It is then dropped, as etcd
+	// drops one while a watch is behind.
 	maxRounds = 100
 )
 

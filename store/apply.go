@@ -432,8 +432,9 @@ func (a *applier) looksAt(n int) error {
 // limitsReads reports whether work.read is counted and limited.
 func (a *applier) limitsReads() bool { return a.st.Format() >= command.Format4 && !a.st.oldRules }
 
-// mayRead returns errNoSpace if the earlier operations in the batch have reached its limit on reads. The size of a
-// value is unknown until it has been read, so the operation that reaches the limit may finish.
+// mayRead returns errNoSpace if the earlier operations in the batch have reached its limit on
+// reads. The size of a value is unknown until it has been read, so the operation that reaches the
+// limit may finish.
 func (a *applier) mayRead() error {
 	if a.limitsReads() && a.began.read-a.before.read >= a.limits.batch.read {
 		return errNoSpace

@@ -14,7 +14,8 @@ import (
 // This file counts the bytes of the transfers that bring a member a whole state, for its
 // verdict and its log.
 
-// transferLogInterval is the least time between two lines about a transfer. A shorter transfer logs nothing.
+// transferLogInterval is the least time between two lines about a transfer. A shorter transfer logs
+// nothing.
 const transferLogInterval = 5 * time.Second
 
 // TransferSource says where the bytes of a transfer come from.

@@ -167,8 +167,8 @@ func (a *applier) bootstrap(e *Entry) error {
 	return a.configure(e.Index, e.Refs)
 }
 
-// resume raises the revision at the first command after a bootstrap. Bootstrap cannot choose it, because several members
-// may bootstrap the same cluster at different times.
+// resume raises the revision at the first command after a bootstrap. Bootstrap cannot choose it,
+// because several members may bootstrap the same cluster at different times.
 func (a *applier) resume(env *command.Envelope) {
 	if c := &a.st.Clock; c.Restored {
 		c.Restored, c.FirstRevision = false, 0

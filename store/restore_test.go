@@ -10,8 +10,8 @@ import (
 	"github.com/replkv/replkv/store/disk"
 )
 
-// TestBootstrap checks that bootstrapping a new cluster ends the sessions of the old one, keeps the data,
-// and has the same effect on equal states.
+// TestBootstrap checks that bootstrapping a new cluster ends the sessions of the old one, keeps the
+// data, and has the same effect on equal states.
 func TestBootstrap(t *testing.T) {
 	l := newLeaseLog(t)
 	l.want(command.OK, 1, &command.Op{Kind: command.Grant, Lease: 7, TTL: 60_000})

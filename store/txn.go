@@ -53,7 +53,8 @@ func (s *Store) ReadTxn(txn *kv.Txn) (res kv.TxnResult, err error) {
 	})
 }
 
-// ReadTxnWith is like ReadTxn, but takes no slot for long reads. It calls onLong instead. It ends if that returns an error.
+// ReadTxnWith is like ReadTxn, but takes no slot for long reads. It calls onLong instead. It ends
+// if that returns an error.
 func (s *Store) ReadTxnWith(txn *kv.Txn, onLong func() error) (res kv.TxnResult, err error) {
 	v, err := s.view(0, true)
 	if err != nil {

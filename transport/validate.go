@@ -97,13 +97,15 @@ func (t *Transport) follows(term uint64) error {
 	return nil
 }
 
-// LeaderChecker is a Handler that compares a leader's requests with the entries that are known to be committed.
+// LeaderChecker is a Handler that compares a leader's requests with the entries that are known to
+// be committed.
 type LeaderChecker interface {
 	CheckAppend(context.Context, *raft.AppendEntriesRequest) error
 	CheckSnapshot(context.Context, *raft.InstallSnapshotRequest) error
 }
 
-// consistent calls a method of the Handler if that is a LeaderChecker, and returns any error as a gRPC status.
+// consistent calls a method of the Handler if that is a LeaderChecker, and returns any error as a
+// gRPC status.
 func consistent[Req any](ctx context.Context, t *Transport, check func(LeaderChecker, context.Context, Req) error, req Req) error {
 	if c, ok := t.member.Handler.(LeaderChecker); ok {
 		if err := check(c, ctx, req); errors.Is(err, kv.ErrQuota) { // the leader waits for space, and does not take the member for dead

@@ -20,7 +20,8 @@ import (
 // timeout replaces RequestTimeout for the steps that move all data.
 const timeout = 2 * time.Hour
 
-// open opens a member, and waits until it is ready. An empty one bootstraps a cluster unless join is set.
+// open opens a member, and waits until it is ready. An empty one bootstraps a cluster unless join
+// is set.
 func (o *options) open(ctx context.Context, id string, join ...string) (*replkv.DB, error) {
 	addr, err := o.addrOf(id)
 	if err != nil {

@@ -38,8 +38,8 @@ type Envelope struct {
 	EndsFormat0 bool
 	// Tenure advances the running time. It is set only from Format4 on.
 	Tenure Tenure
-	// FirstRevision is the revision at which a state goes on if this is its first command after a bootstrap. It is set
-	// only from Format4 on.
+	// FirstRevision is the revision at which a state goes on if this is its first command after a
+	// bootstrap. It is set only from Format4 on.
 	FirstRevision uint64
 }
 

@@ -22,8 +22,8 @@ import (
 // for a manual compaction, which may therefore wait for the one in progress.
 type Scheduler struct {
 	*pebble.ConcurrencyLimitScheduler
-	// StepBytes is the approximate size of the tables in one step of Compact. It must not grow with the state,
-	// because the reserve of free space has to cover a step. 0 means LargestStep.
+	// StepBytes is the approximate size of the tables in one step of Compact. It must not grow with the
+	// state, because the reserve of free space has to cover a step. 0 means LargestStep.
 	StepBytes int64
 
 	ctx     context.Context // canceled by Stop

@@ -2,7 +2,8 @@
 // state writes the table, and the leader's timers read it, so that a member holds each lease once.
 // It also describes the leases that are only on disk.
 //
-// Package store is the only writer, and changes the table in Apply. Packages lease and consensus read it.
+// Package store is the only writer, and changes the table in Apply. Packages lease and consensus
+// read it.
 package leasetable
 
 import (

@@ -170,7 +170,8 @@ func TestCrashBootstrap(t *testing.T) {
 	})
 }
 
-// TestCrashDuringBootstrap is like TestCrashBootstrap when all initial members must answer, so the others may have to wait for the crashed member.
+// TestCrashDuringBootstrap is like TestCrashBootstrap when all initial members must answer, so the
+// others may have to wait for the crashed member.
 func TestCrashDuringBootstrap(t *testing.T) {
 	sweep.Heavy(t)
 	t.Parallel()

@@ -229,10 +229,10 @@ func TestOtherCluster(t *testing.T) {
 	})
 }
 
-// TestInitialMembersMeetRunningCluster checks that initial members with empty disks do not bootstrap their
-// cluster again while another cluster is running on one of the machines in InitialCluster. This
-// happens when a cluster has been recovered on one machine and the other members return with their
-// old configuration.
+// TestInitialMembersMeetRunningCluster checks that initial members with empty disks do not
+// bootstrap their cluster again while another cluster is running on one of the machines in
+// InitialCluster. This happens when a cluster has been recovered on one machine and the other
+// members return with their old configuration.
 func TestInitialMembersMeetRunningCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 1, byMajority)

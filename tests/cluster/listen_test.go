@@ -15,7 +15,8 @@ import (
 	"github.com/replkv/replkv/replkvtest"
 )
 
-// initialMember returns the configuration for the only member of a cluster. It neither listens nor dials.
+// initialMember returns the configuration for the only member of a cluster. It neither listens nor
+// dials.
 func initialMember(dir, addr string) replkv.Config {
 	return replkv.Config{Dir: dir, ID: "a", Addr: addr, InitialCluster: []replkv.Member{{ID: "a", Addr: addr}}, InsecurePeers: true, ElectionTimeout: 100 * time.Millisecond}
 }

@@ -68,8 +68,8 @@ func TestSurvivorOfRestoreWithoutData(t *testing.T) {
 	})
 }
 
-// TestClaimOfFailedBootstrap has the bucket fail right after an initial member's claim. Then the old members
-// return.
+// TestClaimOfFailedBootstrap has the bucket fail right after an initial member's claim. Then the
+// old members return.
 func TestClaimOfFailedBootstrap(t *testing.T) {
 	sweep.Heavy(t)
 	diskless(t, true, func(t *testing.T, c *Cluster, b *membucket.Bucket) {

@@ -223,8 +223,8 @@ func TestDiskErrorPointsOfRestoringInitialMember(t *testing.T) {
 	})
 }
 
-// TestEngineOfRestoringInitialMemberFails checks that the initial member stops. Its failed engine keeps a lock,
-// so no further attempt in that process could succeed.
+// TestEngineOfRestoringInitialMemberFails checks that the initial member stops. Its failed engine
+// keeps a lock, so no further attempt in that process could succeed.
 func TestEngineOfRestoringInitialMemberFails(t *testing.T) {
 	sweep.Heavy(t)
 	defer func() { // a failed Pebble never ends its goroutines
@@ -253,8 +253,9 @@ func TestBucketErrorPointsOfRestoringInitialMember(t *testing.T) {
 	}
 }
 
-// TestCloseWhileRestoredStateIsInstalled checks that a closing initial member does not delete the restored
-// state while raft is still flushing it. The engine would fail, and its goroutines would remain.
+// TestCloseWhileRestoredStateIsInstalled checks that a closing initial member does not delete the
+// restored state while raft is still flushing it. The engine would fail, and its goroutines would
+// remain.
 func TestCloseWhileRestoredStateIsInstalled(t *testing.T) {
 	sweep.Heavy(t)
 	synctest.Test(t, func(t *testing.T) {

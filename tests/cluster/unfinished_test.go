@@ -15,7 +15,8 @@ import (
 	"github.com/replkv/replkv/store/disk/faultfs"
 )
 
-// An initial member is interrupted during its restore, and the deployment is then reduced to a single store.
+// An initial member is interrupted during its restore, and the deployment is then reduced to a
+// single store.
 func TestSingleStoreRestoresIntoAbandonedDirectory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := archiveOfTwoRuns(t)

@@ -45,8 +45,8 @@ func (o *options) chooseDir(fills bool, log *slog.Logger) error {
 	return nil
 }
 
-// initialMemberFlags returns the flags that decide who this member is, for a suggested command. It begins
-// with a space.
+// initialMemberFlags returns the flags that decide who this member is, for a suggested command. It
+// begins with a space.
 func (o *options) initialMemberFlags(dir string) string {
 	out := quote.Flag("data-dir", dir) + quote.Flag("name", o.name) + quote.Flag("initial-cluster-token", o.token)
 	if o.advertisePeer.given {

@@ -37,7 +37,8 @@ const (
 	// callTime is how long calls in progress may continue before the store is shut down. Calls that
 	// wait for a lock or an election would continue for much longer.
 	callTime = time.Second
-	// peerTimeout is how long another member may take for its handshake. Members allow a slow link this long.
+	// peerTimeout is how long another member may take for its handshake. Members allow a slow link this
+	// long.
 	peerTimeout = time.Minute
 	// maxScrapers limits the connections to --listen-metrics-urls.
 	maxScrapers = 128

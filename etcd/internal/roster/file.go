@@ -11,7 +11,8 @@ import (
 )
 
 // fileContent is the JSON object in the roster's file. The file has one more field at its end, Sum,
-// which is the CRC-32C of the bytes before it. Release v0.1.0 skips the field, and writes the file without it.
+// which is the CRC-32C of the bytes before it. Release v0.1.0 skips the field, and writes the file
+// without it.
 type fileContent struct {
 	Entries table
 	Members []replkv.Member // the store's members, for use before it is open

@@ -209,8 +209,8 @@ func growth(took time.Duration) int {
 	return 4
 }
 
-// GetAhead returns the result for key from a batch. If ok is false and there is no error, the store must
-// read that key by itself.
+// GetAhead returns the result for key from a batch. If ok is false and there is no error, the store
+// must read that key by itself.
 //
 // Get calls read for a new batch. read returns the results for one or more of the first keys, or
 // none if the store cannot read them together.

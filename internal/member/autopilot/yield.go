@@ -35,9 +35,9 @@ func (t Table) LosesQuorum() bool {
 	return len(voters.filter(Row.stays)) <= len(voters)/2
 }
 
-// NextToYield returns the next change that makes the members that stay the only voters, or zero if there
-// is none. As in NextChange, a leader that is to be demoted first transfers its leadership, so only
-// a leader that stays ever reduces the number of voters.
+// NextToYield returns the next change that makes the members that stay the only voters, or zero if
+// there is none. As in NextChange, a leader that is to be demoted first transfers its leadership,
+// so only a leader that stays ever reduces the number of voters.
 func NextToYield(t Table) Change {
 	heirs := t.filter(func(r Row) bool { return r.stays() && r.Healthy && (r.Self || !r.Behind) })
 	leaving := t.voters().filter(func(r Row) bool { return !r.stays() })

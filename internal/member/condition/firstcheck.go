@@ -2,8 +2,8 @@ package condition
 
 import "slices"
 
-// FirstCheck is how a new replica stands with its first comparison. Until that has a result, the replica
-// cannot take the place of an independent state, because it may be a copy of a wrong one.
+// FirstCheck is how a new replica stands with its first comparison. Until that has a result, the
+// replica cannot take the place of an independent state, because it may be a copy of a wrong one.
 type FirstCheck uint8
 
 const (

@@ -92,7 +92,8 @@ func isNotInLog(arg any) bool {
 	return errors.Is(err, raft.ErrLogNotFound)
 }
 
-// isNoSpace reports whether an argument is a follower's refusal for lack of space, which this library logs only once.
+// isNoSpace reports whether an argument is a follower's refusal for lack of space, which this
+// library logs only once.
 func isNoSpace(arg any) bool {
 	err, _ := arg.(error)
 	return NoSpace(err)

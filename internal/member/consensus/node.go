@@ -43,7 +43,8 @@ type Config struct {
 	Logger *slog.Logger
 
 	Leases *leasetable.Table // the state's
-	// AutoRestored reports whether the time since the end of a restored state counts like any other downtime. It may be nil.
+	// AutoRestored reports whether the time since the end of a restored state counts like any other
+	// downtime. It may be nil.
 	AutoRestored func(bootstrapped store.State) bool
 
 	// Failover lets the node replace a leader at once when its process has ended. It may be nil.

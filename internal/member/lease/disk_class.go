@@ -38,8 +38,8 @@ type class struct {
 // therefore ends its leases that much later for a while.
 type stall struct{ length, until uint64 }
 
-// stallDivisor divides a TTL into the part that a stall may use up unnoticed. Otherwise one stall would delay
-// leases of a month for a month.
+// stallDivisor divides a TTL into the part that a stall may use up unnoticed. Otherwise one stall
+// would delay leases of a month for a month.
 const stallDivisor = 100
 
 // maxStall limits the length of a stall. It delays the whole class, and a delay of a minute
@@ -149,7 +149,8 @@ func (c *class) noteRound(r *diskRound) {
 	c.stuck = c.refusals > maxRefusals || (c.refusals > 0 && !r.soon)
 }
 
-// noteReadError notes a round that could not read the class. Any error except corruption may be temporary.
+// noteReadError notes a round that could not read the class. Any error except corruption may be
+// temporary.
 func (c *class) noteReadError(err error) {
 	c.refusals++
 	c.stuck = c.refusals > maxRefusals || errors.Is(err, kv.ErrCorrupt)

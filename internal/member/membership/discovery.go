@@ -124,7 +124,8 @@ func (s *discovery) confirm() {
 	s.mgr.standing.change(func(st *autopilot.Standing) { st.Unconfirmed = "" })
 }
 
-// bootstrap makes this member an initial member. One from a name may vote at once; see datadir.Dir.BootstrapPromised.
+// bootstrap makes this member an initial member. One from a name may vote at once; see
+// datadir.Dir.BootstrapPromised.
 func (s *discovery) bootstrap(voters []kv.Member) (err error) {
 	mgr := s.mgr
 	if mgr.settings.Search == autopilot.ByList {

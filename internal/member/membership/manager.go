@@ -58,8 +58,8 @@ type Config struct {
 	FindAddr bool
 	// AutoRestore is nil unless initial members begin with the data in an archive.
 	AutoRestore *AutoRestore
-	// MayBootstrap returns an error if the archive has data, or cannot be read. The initial members then start
-	// no empty cluster. It is nil with AutoRestore, and without an archive.
+	// MayBootstrap returns an error if the archive has data, or cannot be read. The initial members
+	// then start no empty cluster. It is nil with AutoRestore, and without an archive.
 	MayBootstrap func(context.Context) error
 	// Unproven returns an error while a restore may have replaced this member's cluster.
 	Unproven func() error
@@ -79,7 +79,8 @@ type Config struct {
 	Fatal func(error)
 	// Reopen makes the member call OpenSession again.
 	Reopen func()
-	// FirstCheckDone reports whether the first comparison of a new replica's state is over, and hurries it if not. It never blocks.
+	// FirstCheckDone reports whether the first comparison of a new replica's state is over, and hurries
+	// it if not. It never blocks.
 	FirstCheckDone func() bool
 }
 

@@ -24,8 +24,8 @@ type AutoRestore struct {
 	// Used reports whether the archive has data. It fails if a cluster has begun to write there,
 	// and has left none.
 	Used func(context.Context) (bool, error)
-	// Restore returns the result of datadir.Dir.Prepare, or nil if the archive has no data. It
-	// calls waits with the reason for each delay. It fails only if ctx is done, or if the member must stop.
+	// Restore returns the result of datadir.Dir.Prepare, or nil if the archive has no data. It calls
+	// waits with the reason for each delay. It fails only if ctx is done, or if the member must stop.
 	Restore func(ctx context.Context, waits func(error)) (*store.Store, error)
 	// Install makes raft begin with that state.
 	Install func(*store.Store) error

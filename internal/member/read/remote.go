@@ -9,7 +9,8 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// This file limits how many reads of remote clients load values of unknown size at a time. See hint.Slot.
+// This file limits how many reads of remote clients load values of unknown size at a time. See
+// hint.Slot.
 
 const (
 	// smallValue is the size up to which a remote client gets a cached value without a slot.

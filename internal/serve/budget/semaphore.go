@@ -235,7 +235,8 @@ func (r *Semaphore) admitNewestLocked(l *lane) {
 	}
 }
 
-// grantLocked gives space in l to the waiter in e, which may be nil. It returns false if there is too little.
+// grantLocked gives space in l to the waiter in e, which may be nil. It returns false if there is
+// too little.
 func (r *Semaphore) grantLocked(l *lane, e *list.Element) bool {
 	if e == nil {
 		return false

@@ -93,7 +93,8 @@ func TestSpaceIsNeitherLostNorLeftUnused(t *testing.T) {
 	}
 }
 
-// transfer waits for a mebibyte of space, and holds it for the given time. It returns how long it has waited.
+// transfer waits for a mebibyte of space, and holds it for the given time. It returns how long it
+// has waited.
 func transfer(t *testing.T, r *Semaphore, c *Client, takes time.Duration) time.Duration {
 	h, began := r.Hold(c), time.Now()
 	defer h.Release()

@@ -105,7 +105,8 @@ func (c *call) serve() error {
 
 var errLargeHead = refuse(kv.ErrTooLarge, "the key or the headers are too long: the limits are MaxKeyBytes, and 16 KiB")
 
-// maxHeadBytes has space for the longest key with every byte escaped, and for as much metadata as gRPC takes.
+// maxHeadBytes has space for the longest key with every byte escaped, and for as much metadata as
+// gRPC takes.
 func (h *Handler) maxHeadBytes() int { return 3*h.KeyBytes + 16<<10 }
 
 // headBytes returns about how much memory a request takes without its body.

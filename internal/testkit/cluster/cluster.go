@@ -37,7 +37,8 @@ const SegmentBytes = 96 << 10
 type Cluster struct {
 	Net          *memnet.Network
 	Bootstrapped int // the first Bootstrapped members are in InitialCluster
-	// With a Registry, all members have the same configuration: they join Name, and have Config.Voters = Bootstrapped.
+	// With a Registry, all members have the same configuration: they join Name, and have Config.Voters
+	// = Bootstrapped.
 	Registry *Registry
 
 	// Config and Edges, if set, can change a member's configuration each time the member is opened.

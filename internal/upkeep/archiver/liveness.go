@@ -149,7 +149,8 @@ func (w *writer) sweepLivenessMarkers(ctx context.Context) {
 }
 
 // CheckNotReplaced fails if a restore may have replaced this cluster. Otherwise it returns the
-// earliest time at which another cluster could be restored. It relies on the same order as checkNotSuperseded.
+// earliest time at which another cluster could be restored. It relies on the same order as
+// checkNotSuperseded.
 func (u *Uploader) CheckNotReplaced(ctx context.Context) (until time.Time, err error) {
 	if err := u.checkOwnerRecords(ctx); err != nil { // a cluster that has been replaced must leave no marker
 		return until, err

@@ -31,9 +31,9 @@ func (u *Uploader) loadRestoreRecord() (r restoreRecord) {
 	return r
 }
 
-// AutoRestored reports whether an automatic restore on this member has bootstrapped this state, and no person
-// has chosen its timeline. The state is then the last one of the same service, and not a backup of
-// any age.
+// AutoRestored reports whether an automatic restore on this member has bootstrapped this state, and
+// no person has chosen its timeline. The state is then the last one of the same service, and not a
+// backup of any age.
 func (u *Uploader) AutoRestored(bootstrapped store.State) bool {
 	o := u.loadRestoreRecord().Origin
 	return o.AutoRestored && o.FollowedTimeline == "" && u.cfg.Archive.Timeline == "" && bootstrapped.Revision == o.Revision+command.BootstrapGap

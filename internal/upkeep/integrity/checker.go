@@ -152,9 +152,9 @@ func (chk *Checker) Scrub(ctx context.Context) error { return chk.scrubs.now(ctx
 // and returns kv.ErrCorrupt if they differ.
 func (chk *Checker) Accept(ctx context.Context) error { return chk.compares.accept(ctx) }
 
-// FirstCheckDone reports whether a new replica need not wait for a comparison of its state any longer. See
-// condition.FirstCheck. While it is called and returns false, the comparison does not wait for members
-// that are down. It never blocks.
+// FirstCheckDone reports whether a new replica need not wait for a comparison of its state any
+// longer. See condition.FirstCheck. While it is called and returns false, the comparison does not
+// wait for members that are down. It never blocks.
 func (chk *Checker) FirstCheckDone() bool { return chk.compares.firstCheckDone() }
 
 // ScrubStatus never waits for the disk or the network, and neither do the other two.

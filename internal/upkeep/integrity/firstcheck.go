@@ -52,8 +52,8 @@ func (t *firstCheck) advance(generation uint64, now condition.FirstCheck, electi
 	return now == condition.FirstCheckDue
 }
 
-// firstCheckDone reports whether the first check of the present state is over. If not, the comparer hurries for a
-// while.
+// firstCheckDone reports whether the first check of the present state is over. If not, the comparer
+// hurries for a while.
 func (c *comparer) firstCheckDone() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

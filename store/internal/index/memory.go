@@ -96,7 +96,8 @@ func newMemory(limit int) memory {
 
 func (m *memory) full() bool { return m.young.bytes >= m.limit }
 
-// hasSpace reports whether there is plenty of space: nothing has been dropped recently, or young is less than half full.
+// hasSpace reports whether there is plenty of space: nothing has been dropped recently, or young is
+// less than half full.
 func (m *memory) hasSpace() bool {
 	return m.old.places == nil && !m.full() || m.young.bytes < m.limit/2
 }

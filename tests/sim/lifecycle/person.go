@@ -24,7 +24,8 @@ type situation struct {
 	remedy func(*site, *machine)
 }
 
-// timeout is how long after the last fault a person looks. By then, each automatic remedy has had its turn.
+// timeout is how long after the last fault a person looks. By then, each automatic remedy has had
+// its turn.
 const timeout = minute
 
 // situations returns the list. The first one that holds is counted, so special cases come before general ones.
