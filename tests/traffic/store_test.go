@@ -12,13 +12,26 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
+// listLeases lists them at once and, through a client, also in pages.
+func listLeases(ctx context.Context, store kv.Lessor) error {
+	if remote, ok := store.(*client.Client); ok {
+		for _, err := range remote.LeasePages(ctx) {
+			if err != nil {
+				return err
+			}
+		}
+	}
+	_, err := store.Leases(ctx)
+	return err
+}
+
 // export makes the calls of the command, which is in another module and needs real sockets.
-var export = operation{name: "Scan Count Leases (export, ls)", history: true, run: func(ctx context.Context, s *scene) error {
+var export = operation{name: "Scan Count Leases LeasePages (export, ls)", history: true, run: func(ctx context.Context, s *scene) error {
 	var rev kv.Revision
 	var n int64
 	for _, err := range s.store.Scan(ctx, kv.Prefix(s.prefix), kv.ReadAt(&rev)) {
 		if err == nil && n == 0 {
-			_, err = s.store.Leases(ctx)
+			err = listLeases(ctx, s.store)
 		}
 		if err != nil {
 			return err

@@ -42,7 +42,7 @@ var ofRepairs = []mutant{
 		file: "internal/member/condition/condition.go",
 		old:  "MayLead() bool { return g <= Flawed }",
 		new:  "MayLead() bool { return g <= DiskFull }",
-		by:   trial{pkg: "tests/cluster", run: "^TestFullDiskNeitherLeadsNorIsPromoted$", why: `a leader with room`},
+		by:   trial{pkg: "tests/cluster", run: "^TestFullDiskNeitherLeadsNorIsPromoted$", why: `a leader with space`},
 	},
 	{
 		name: "a restart forgets that the state is a copy",
