@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/concurrency"
 	"github.com/replkv/replkv/internal/inventory"
 	"github.com/replkv/replkv/kv"

@@ -133,11 +133,11 @@ func TestExitConstants(t *testing.T) {
 func TestOnlyMoved(t *testing.T) {
 	const old = "Claim.Starts: changed from []m/internal/command.Start to "
 	for now, want := range map[string]bool{
-		"[]m/internal/command.Start":     true,
-		"[]m/internal/command.Begin":     false,
-		"[]m/internal/codec/entry.Start": false,
-		"m/internal/command.Start":       false,
-		"[]m/codec/command.Start":        false,
+		"[]m/internal/codec/command.Start": true,
+		"[]m/internal/codec/command.Begin": false,
+		"[]m/internal/codec/entry.Start":   false,
+		"m/internal/codec/command.Start":   false,
+		"[]m/codec/command.Start":          false,
 	} {
 		if got := onlyMoved(old + now); got != want {
 			t.Errorf("to %s: %v, want %v", now, got, want)
