@@ -82,7 +82,7 @@ func openReadOnly(given Config) (_ *Reader, err error) {
 	} else if err != nil {
 		return nil, err
 	}
-	r.handle = hint.LocalHandle(r.dir.Cluster)
+	r.handle = hint.LocalHandle(r.dir)
 	r.readerDoor = bridge.NewReaderDoor(r.dir)
 	return r, nil
 }

@@ -167,7 +167,7 @@ func (db *DB) createParts(start archiveStart) {
 	db.lines.Revision = func() Revision { return db.state.State().Revision }
 	db.lines.Busy = db.busy
 	db.members = db.newMembers()
-	db.handle = hint.LocalHandle(db.members.Cluster)
+	db.handle = hint.LocalHandle(db.members)
 	db.readers = wait.NewPool(db.ctx)
 	db.certificate = certificate.NewWatch(db.cfg.ID, db.cfg.peerTLS(), db.log, db.failing)
 	db.calls = db.newCalls()

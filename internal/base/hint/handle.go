@@ -6,12 +6,17 @@ import "reflect"
 // Reader and Client each embed one as their first field. Packages kv and kvimpl lie below those
 // types, and cannot name them.
 type Handle struct {
-	cluster func() [16]byte // nil in a client
+	local Local // nil in a client
 }
 
-// LocalHandle returns the Handle of a store with a directory. cluster returns the ID of its cluster,
-// which is zero while it has none. The zero Handle is that of a client.
-func LocalHandle(cluster func() [16]byte) Handle { return Handle{cluster} }
+// Local knows the cluster of a store with a directory.
+type Local interface {
+	// Cluster returns the ID of the cluster, which is zero while the store has none.
+	Cluster() [16]byte
+}
+
+// LocalHandle returns the Handle of a store with a directory. The zero Handle is that of a client.
+func LocalHandle(l Local) Handle { return Handle{l} }
 
 func (h *Handle) handle() *Handle { return h }
 
@@ -32,15 +37,15 @@ func handleOf(store any) *Handle {
 // IsClient reports whether store is a *client.Client itself.
 func IsClient(store any) bool {
 	h := handleOf(store)
-	return h != nil && h.cluster == nil
+	return h != nil && h.local == nil
 }
 
 // ClusterOf returns the ID of the cluster of a DB or a Reader, and zero for a client. own is false
 // for any other store.
 func ClusterOf(store any) (cluster [16]byte, own bool) {
 	h := handleOf(store)
-	if h == nil || h.cluster == nil {
+	if h == nil || h.local == nil {
 		return cluster, h != nil
 	}
-	return h.cluster(), true
+	return h.local.Cluster(), true
 }

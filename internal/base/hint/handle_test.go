@@ -4,12 +4,16 @@ import "testing"
 
 type store struct{ Handle }
 
+type inCluster [16]byte
+
+func (id inCluster) Cluster() [16]byte { return id }
+
 func TestOnlyTheStoreItselfHasItsHandle(t *testing.T) {
 	type byPointer struct{ *store }
 	type byValue struct{ store }
 	id := [16]byte{1}
 	client := &store{}
-	local := &store{LocalHandle(func() [16]byte { return id })}
+	local := &store{LocalHandle(inCluster(id))}
 	if cluster, own := ClusterOf(local); cluster != id || !own || IsClient(local) {
 		t.Errorf("a local store: cluster %x, own %v, client %v", cluster, own, IsClient(local))
 	}
