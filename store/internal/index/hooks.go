@@ -136,3 +136,7 @@ func RecodeSegmentForTest(first uint64, b []byte) ([]byte, error) {
 	}
 	return s.append(nil), nil
 }
+
+// TakeCacheOf makes the index use the cached keys of another index. tools/mutate uses it to inject
+// that bug.
+func (h TestHooks) TakeCacheOf(other *Index) { h.x.mu.memory = other.mu.memory }
