@@ -26,6 +26,8 @@ const (
 // gets that error only as text.
 const NoVote = "no vote from"
 
+func isNoVote(err error) bool { return strings.Contains(err.Error(), NoVote) }
+
 // reachLog is what the log has said about whether a peer can be reached.
 type reachLog struct {
 	// absence is when the present absence has begun, and excused is until when it gets no warning.
@@ -94,9 +96,12 @@ func isAbsence(err error) bool {
 	if kind := dial.ReasonOf(err).Kind; kind != dial.Other && kind != dial.NoAnswer && kind != dial.Closed {
 		return false
 	}
-	if strings.Contains(err.Error(), NoVote) {
-		return true
-	}
-	err = wire.FromStatus(err)
-	return errors.Is(err, kv.ErrNoLeader) || errors.Is(err, kv.ErrClosed) || errors.Is(err, context.DeadlineExceeded)
+	cause := wire.FromStatus(err)
+	return isStarting(err) || errors.Is(cause, kv.ErrClosed) || errors.Is(cause, context.DeadlineExceeded)
+}
+
+// isStarting reports whether err is the answer of a peer that runs, but has not joined, or may not
+// vote yet.
+func isStarting(err error) bool {
+	return isNoVote(err) || errors.Is(wire.FromStatus(err), kv.ErrNoLeader)
 }

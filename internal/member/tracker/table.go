@@ -86,7 +86,7 @@ func (n *Table) Note(id string, err error) {
 	if err == nil {
 		x.Contact, x.Called = time.Now(), time.Time{}
 	} else {
-		x.Voteless = x.Voteless || strings.Contains(err.Error(), NoVote)
+		x.Voteless = x.Voteless || isNoVote(err)
 		x.interrupt()
 	}
 	n.logReach(id, x)

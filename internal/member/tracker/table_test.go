@@ -2,12 +2,14 @@ package tracker
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/replkv/replkv/internal/rpc/wire"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -87,4 +89,26 @@ func TestPeers(t *testing.T) {
 			t.Errorf("not forgotten after the member was removed: %+v", x)
 		}
 	})
+}
+
+// A candidate can win before the last voter has joined, or may vote.
+func TestStartingPeerIsNotDown(t *testing.T) {
+	for err, down := range map[error]bool{
+		errors.New("RequestVote to a: " + NoVote + " a: its directory is new"): false,
+		fmt.Errorf("heartbeat to a: %w", wire.ToStatus(kv.ErrNoLeader)):        false,
+		errors.New("RequestVote to a: connection refused"):                     true,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			peers := New(slog.New(slog.DiscardHandler), time.Second, nil)
+			peers.Elected()
+			peers.Note("a", err)
+			if got := peers.Get("a").Down(time.Now(), time.Second); got != down {
+				t.Errorf("after %q, Down = %v", err, got)
+			}
+			time.Sleep(4 * time.Second)
+			if !peers.Get("a").Down(time.Now(), time.Second) {
+				t.Errorf("after %q and a long silence, the peer is not down", err)
+			}
+		})
+	}
 }

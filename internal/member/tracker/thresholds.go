@@ -37,8 +37,10 @@ func (p Peer) Up(now time.Time, timeout time.Duration) bool {
 	return !p.Down(now, timeout) && (p.Matched > 0 || !p.Follows(now, timeout) || p.Contact.After(p.Followed))
 }
 
+// failedBefore reports whether this leader has only failed to reach the peer so far. A peer that is
+// still starting has been reached, although it refuses the request.
 func (p Peer) failedBefore(now time.Time, timeout time.Duration) bool {
-	return p.Matched == 0 && p.Err != nil && !p.errIsOld && now.Sub(p.Contact) > timeout
+	return p.Matched == 0 && p.Err != nil && !p.errIsOld && !isStarting(p.Err) && now.Sub(p.Contact) > timeout
 }
 
 // Restarts reports whether the peer has announced its stop, or has only just come back from it. In
