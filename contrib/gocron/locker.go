@@ -43,8 +43,7 @@ type Locker struct {
 //
 // No tick runs twice while the replicas reach it within the interval of each other. That is the
 // skew of their clocks, plus any time that a job waits in gocron's queue. The interval must be
-// shorter than the time between two ticks, and is cut to 29 days. The store measures it while it
-// has a leader.
+// shorter than the time between two ticks, and is cut to 29 days.
 func NewLocker(store concurrency.Store, interval time.Duration) *Locker {
 	return &Locker{store, min(interval, kv.MaxLeaseTTL-24*time.Hour)}
 }
