@@ -18,7 +18,7 @@ type interruptible struct {
 
 func (b *interruptible) String() string { return string(b.inner) }
 
-// start runs fn in the background, unless ctx is done before there is space for it.
+// start runs fn in the background, unless ctx is done before a slot is free.
 func (b *interruptible) start(ctx context.Context, fn func()) {
 	select {
 	case b.calls <- struct{}{}:

@@ -12,7 +12,7 @@ import (
 
 // Migrate calls change for each record, and stores the result with the record's remaining TTL. The
 // table stays in use meanwhile. It does not write a record whose new bytes equal the stored ones.
-// Encrypted values never do.
+// An encrypted record is always written.
 //
 // It works in batches, each of which commits together with the key progress of t.Store. So no
 // record is changed twice, even if several replicas call Migrate at once. If it fails or the

@@ -105,7 +105,7 @@ func (p *pipeline[W]) refuse(name string, err error) error {
 	return p.err
 }
 
-// send starts to commit the open batch, as soon as there is space for it.
+// send starts to commit the open batch, as soon as a slot is free.
 func (p *pipeline[W]) send() {
 	b := p.open
 	if len(b.writes) == 0 {

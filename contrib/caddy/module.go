@@ -28,7 +28,7 @@ func init() { caddy.RegisterModule(Module{}) }
 type Module struct {
 	// Peers lists all members, including this one, as in replkv.Config.
 	Peers string `json:"peers,omitempty"`
-	// Join is a port and a name that resolves to all servers.
+	// Join is a name that resolves to all servers, with a port, such as "caddy.internal:7000".
 	Join string `json:"join,omitempty"`
 	// Endpoints lists the addresses of a cluster that runs elsewhere, separated by commas. The
 	// server then has no member, and no copy of its own.

@@ -15,7 +15,7 @@
 #
 # If the first deploy had a wrong image, correct it, and then delete the ReplicaSet with the wrong one. Its pods are in
 # the name and never answer, so no cluster is bootstrapped, and the rollout waits forever. Deleted singly, they come back.
-# Do the same after a wrong bucket, because those pods never agree to a bootstrap.
+# Do the same after a wrong bucket, because those pods never agree to bootstrap a cluster.
 apiVersion: v1
 kind: Service
 metadata:
