@@ -17,8 +17,8 @@ type Status struct {
 	ID, Addr string
 	Cluster  [16]byte // ID of the cluster; zero until this member has joined one
 	// Lineage names the history of this member's data. A cluster that is bootstrapped again has the
-	// same ID, but another lineage. With InitialCluster, it is zero until each initial member has taken
-	// part.
+	// same ID, but another lineage. In a cluster of replkv-etcd that has begun with only a majority, it is
+	// zero until each initial member has taken part.
 	Lineage    [16]byte
 	Role       string // "leader", "follower", "candidate" or "stopped"
 	LeaderID   string // "" if no leader is known
