@@ -73,18 +73,19 @@ func TestConnectionsFollowTheAnnouncedLimit(t *testing.T) {
 	}
 }
 
-// TestRefusedProbeProvesLittle uses servers that refuse calls without metadata.
+// usersOnly makes a server refuse calls without metadata.
+var usersOnly = grpc.UnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+	if len(metadata.ValueFromIncomingContext(ctx, "request")) == 0 {
+		return nil, status.Error(codes.Unauthenticated, "no user")
+	}
+	return next(ctx, req)
+})
+
 func TestRefusedProbeProvesLittle(t *testing.T) {
 	const trip = 20 * time.Millisecond
-	strict := grpc.UnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-		if len(metadata.ValueFromIncomingContext(ctx, "request")) == 0 {
-			return nil, status.Error(codes.Unauthenticated, "no user")
-		}
-		return next(ctx, req)
-	})
 	for further, want := range map[string]time.Duration{"member": trip, "newcomer": 2 * trip} {
 		synctest.Test(t, func(t *testing.T) {
-			store := behindProxy(t, trip, strict).client("member", further)
+			store := behindProxy(t, trip, usersOnly).client("member", further)
 			crowd(t, 1, get(store))
 			var took time.Duration
 			for range 5 {
@@ -195,6 +196,28 @@ func TestNewcomersAreSkipped(t *testing.T) {
 				time.Sleep(time.Second)
 				if n := f.net.Conns(); n != 1 {
 					t.Errorf("%d connections are left", n)
+				}
+			})
+		})
+	}
+}
+
+// The server refuses calls without a user, so anonymous probes cannot tell its members apart.
+func TestClientLeavesMemberThatRefusesAnonymousProbes(t *testing.T) {
+	for name, hosts := range map[string][]string{
+		"cut off":    {"cut", "member"},
+		"not joined": {"newcomer", "newcomer", "newcomer", "newcomer", "member"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := behindProxy(t, time.Millisecond, usersOnly)
+				members := replkvtest.NewCluster(t, 3)
+				members.Lead(2)
+				f.serve("cut", members.DB(0), usersOnly)
+				members.Partition([]int{0}, []int{1, 2})
+				defer members.Heal()
+				if slowest := crowd(t, 3, get(f.client(hosts...))); slowest > 3*time.Second {
+					t.Errorf("a call has taken %v", slowest)
 				}
 			})
 		})
