@@ -494,19 +494,39 @@ func TestRestartsWhileTheBucketIsDown(t *testing.T) {
 
 // The leader and one follower die just after a write. The survivor does not know that it is committed.
 func TestShutdownOfASurvivorWithAnUnappliedWrite(t *testing.T) {
-	diskless(t, false, func(t *testing.T, c *Cluster, _ *membucket.Bucket) {
-		leader := c.Leader()
-		survivor, other := (leader+1)%3, (leader+2)%3
-		c.Crash(other)
-		c.Delay(leader, survivor, 50*time.Millisecond)
-		c.writes(leader, "last")
-		c.Cut(leader, survivor) // while the news of the commit is on its way
-		c.Crash(leader)
-		if _, err := c.DB(survivor).Get(t.Context(), "last", replkv.Local()); !errors.Is(err, replkv.ErrNotFound) {
-			t.Fatalf("the survivor has applied the write: %v", err)
-		}
-		if err := c.in.Stop(survivor); err == nil || !strings.Contains(err.Error(), "a lost leader may have acknowledged") {
-			t.Errorf("Shutdown returns %v, although only the log has a write", err)
-		}
+	t.Run("with Voters", func(t *testing.T) {
+		diskless(t, false, func(t *testing.T, c *Cluster, _ *membucket.Bucket) { stopSurvivor(t, c) })
 	})
+	t.Run("with fixed members", func(t *testing.T) {
+		t.Parallel()
+		synctest.Test(t, func(t *testing.T) {
+			b := &membucket.Bucket{}
+			c := assemble(t, 3, manual, patient(time.Second), WithConfig(func(_ int, cfg *replkv.Config) {
+				cfg.Archive = archive.Config{Bucket: b}
+			}))
+			for i := range 3 {
+				c.Restart(i)
+			}
+			c.WaitReady()
+			c.writes(0, "first")
+			c.archived()
+			stopSurvivor(t, c)
+		})
+	})
+}
+
+func stopSurvivor(t *testing.T, c *Cluster) {
+	leader := c.Leader()
+	survivor, other := (leader+1)%3, (leader+2)%3
+	c.Crash(other)
+	c.Delay(leader, survivor, 50*time.Millisecond)
+	c.writes(leader, "last")
+	c.Cut(leader, survivor) // while the news of the commit is on its way
+	c.Crash(leader)
+	if _, err := c.DB(survivor).Get(t.Context(), "last", replkv.Local()); !errors.Is(err, replkv.ErrNotFound) {
+		t.Fatalf("the survivor has applied the write: %v", err)
+	}
+	if err := c.in.Stop(survivor); err == nil || !strings.Contains(err.Error(), "a lost leader may have acknowledged") {
+		t.Errorf("Shutdown returns %v, although only the log has a write", err)
+	}
 }

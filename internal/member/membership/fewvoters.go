@@ -169,11 +169,8 @@ func (mgr *Manager) CheckMajority() error {
 	return fmt.Errorf("%w: voters have stopped without successors, so calls wait until %d members vote", kv.ErrNoLeader, autopilot.EnoughVoters(mgr.cfg.Voters))
 }
 
-// MayHaveVanished reports whether another member would have said so if it had stopped in order, and
-// has not. Only members with Config.Voters say that.
-func (mgr *Manager) MayHaveVanished(id string) bool {
-	return mgr.cfg.Voters > 0 && !mgr.peers.Get(id).Stopping
-}
+// MayHaveVanished reports whether another member has not announced its stop, as Shutdown would.
+func (mgr *Manager) MayHaveVanished(id string) bool { return !mgr.peers.Get(id).Stopping }
 
 // AwaitMajority waits while CheckMajority fails, until ctx or limit is done.
 func (mgr *Manager) AwaitMajority(ctx, limit context.Context) error {
