@@ -127,7 +127,7 @@ func TestFromFirstProgramToThree(t *testing.T) {
 	s.until("check --secret-file secret", "HEALTHY: all 3")
 	p.kill()
 	s.until("get greeting --secret-file secret -o json -e "+addrs[2], `"version":6`)
-	s.run(3, "ls --dir data", "belongs to a cluster", "--endpoints")
+	s.run(3, "ls --dir data", "data belongs to a cluster, so it may lack writes: leave out --dir", "--endpoints")
 }
 
 func TestStoppedStoreAnswersLikeRunningOne(t *testing.T) {

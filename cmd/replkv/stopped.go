@@ -71,7 +71,7 @@ func openStopped(dir string) (*replkv.Reader, error) {
 		return nil, fmt.Errorf("%s is in use: stop its program, or leave out --dir, and reach its port with --endpoints and %s; %s", dir, secretVariable, datadir.PortAdvice(owner.ID, defaultAddr))
 	case errors.Is(err, datadir.ErrNotSingle):
 		return nil, badUsage("%s %v, so it may lack writes: leave out --dir, and ask the running members with --endpoints. "+
-			"If they are gone for good, make a single store of it: replkv recover --dir NEW %[1]s", dir, err)
+			"If they are gone for good, make a single store of it: replkv recover --dir NEW %[1]s", dir, datadir.ErrNotSingle)
 	case err != nil:
 		return nil, fmt.Errorf("%s: %w", dir, errors.Unwrap(err))
 	}
