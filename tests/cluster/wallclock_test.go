@@ -196,6 +196,27 @@ func TestSteadyExpiryHoldsUpNoCall(t *testing.T) {
 	})
 }
 
+// A transfer of the leadership must neither shorten nor renew a lock, whatever the new leader's clock says.
+func TestLockOutlastsLeaderWhoseClockIsAhead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const ttl = time.Minute
+		var ahead atomic.Int64
+		c := NewCluster(t, 3, skewed(func(i int) time.Duration { return time.Duration(int64(i/2) * ahead.Load()) }))
+		c.Lead(0)
+		ahead.Store(int64(time.Hour))
+		began := time.Now()
+		id := hold(t, c.DB(0), "lock", ttl)
+		noErrors(t, errorOf(c.DB(0).KeepAliveOnce(t.Context(), id)))
+		time.Sleep(10 * time.Second)
+		c.Lead(2)
+		c.WaitReady()
+		l, err := c.DB(0).TimeToLive(t.Context(), id)
+		if err != nil || l.Remaining < ttl-time.Since(began) || l.Remaining > ttl-9*time.Second {
+			t.Errorf("after %v, the lock has %v of %v left, and the error is %v", time.Since(began), l.Remaining, ttl, err)
+		}
+	})
+}
+
 // TestLocksTrustNoClock starts a cluster with clocks that are an hour ahead. Its last leader has set
 // all granted leases running.
 func TestLocksTrustNoClock(t *testing.T) {
