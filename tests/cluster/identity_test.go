@@ -204,29 +204,33 @@ func TestSecondProcess(t *testing.T) {
 // one, and a joining member with the wrong token. Both must stop with an explanation, and must not
 // affect the running cluster.
 func TestOtherCluster(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := NewCluster(t, 3, byMajority, WithConfig(func(i int, cfg *replkv.Config) {
-			cfg.ClusterToken = "right"
-			if i >= 3 {
-				cfg.ClusterToken = "wrong"
-			}
-		}))
-		c.writes(0, "k")
-		// This is what happens if someone lists the running members in InitialCluster instead of Join.
-		i := c.in.Add()
-		c.in.Members[i].Out = true
-		c.in.Bootstrapped = 4
-		c.refuses(i, replkv.ErrWrongCluster, "join the existing cluster")
-		c.in.Bootstrapped = 3
+	synctest.Test(t, func(t *testing.T) { otherCluster(t, manual, "ClusterToken") })
+	synctest.Test(t, func(t *testing.T) { otherCluster(t, byMajority, "join the existing cluster") })
+}
 
-		j := c.in.Add()
-		c.in.Members[j].Out = true
-		c.refuses(j, replkv.ErrWrongCluster, "ClusterToken")
-		c.writes(1, "after")
-		if m := c.tableBy(0); len(m.Members) != 3 {
-			t.Fatalf("%+v", m)
+// otherCluster expects the advice in the error of the member that tries to bootstrap.
+func otherCluster(t *testing.T, mode Option, advice string) {
+	c := NewCluster(t, 3, mode, WithConfig(func(i int, cfg *replkv.Config) {
+		cfg.ClusterToken = "right"
+		if i >= 3 {
+			cfg.ClusterToken = "wrong"
 		}
-	})
+	}))
+	c.writes(0, "k")
+	// This is what happens if someone lists the running members in InitialCluster instead of Join.
+	i := c.in.Add()
+	c.in.Members[i].Out = true
+	c.in.Bootstrapped = 4
+	c.refuses(i, replkv.ErrWrongCluster, advice)
+	c.in.Bootstrapped = 3
+
+	j := c.in.Add()
+	c.in.Members[j].Out = true
+	c.refuses(j, replkv.ErrWrongCluster, "ClusterToken")
+	c.writes(1, "after")
+	if m := c.tableBy(0); len(m.Members) != 3 {
+		t.Fatalf("%+v", m)
+	}
 }
 
 // TestInitialMembersMeetRunningCluster checks that initial members with empty disks do not
@@ -246,6 +250,29 @@ func TestInitialMembersMeetRunningCluster(t *testing.T) {
 		c.Heal()
 		c.refuses(i, replkv.ErrWrongCluster, "join the existing cluster")
 		c.refuses(j, replkv.ErrWrongCluster, "join the existing cluster")
+	})
+}
+
+// By default, the members of TestInitialMembersMeetRunningCluster join the running cluster.
+func TestInitialMembersJoinRunningCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCluster(t, 1, manual)
+		c.writes(0, "k")
+		i := c.in.Add()
+		j := c.in.Add()
+		c.in.Bootstrapped = 3
+		c.Partition([]int{0}, []int{i, j})
+		c.Restart(i)
+		c.Restart(j)
+		ctx, cancel := context.WithTimeout(t.Context(), 20*electionTimeout)
+		defer cancel()
+		if c.DB(i).Ready(ctx) == nil {
+			t.Fatal("two empty members have bootstrapped a second cluster")
+		}
+		c.Heal()
+		c.WaitReady()
+		c.finds(i, "k")
+		c.finds(j, "k")
 	})
 }
 
