@@ -49,7 +49,8 @@ func (j *hourlyJob) run(t *testing.T) (opening, closing int64) {
 	}
 	opening = j.bucket.requests.Swap(0)
 	count, err := db.Add(t.Context(), "runs", 1)
-	if closed := db.Close(); !j.tooSlow {
+	closed := db.Close()
+	if !j.tooSlow || !strings.Contains(fmt.Sprint(closed), "keep the directory") {
 		err = errors.Join(err, closed)
 	}
 	if err != nil || count != j.runs {
