@@ -499,24 +499,17 @@ func TestShutdownOfASurvivorWithAnUnappliedWrite(t *testing.T) {
 	})
 	t.Run("with fixed members", func(t *testing.T) {
 		t.Parallel()
-		synctest.Test(t, func(t *testing.T) {
-			b := &membucket.Bucket{}
-			c := assemble(t, 3, manual, patient(time.Second), WithConfig(func(_ int, cfg *replkv.Config) {
-				cfg.Archive = archive.Config{Bucket: b}
-			}))
-			for i := range 3 {
-				c.Restart(i)
-			}
-			c.WaitReady()
-			c.writes(0, "first")
-			c.archived()
-			stopSurvivor(t, c)
-		})
+		synctest.Test(t, func(t *testing.T) { stopSurvivor(t, fixedWithArchive(t, 3)) })
 	})
 }
 
 func stopSurvivor(t *testing.T, c *Cluster) {
-	leader := c.Leader()
+	_, survivor := loseMajorityAfterAWrite(t, c)
+	wantOrphanedWrite(t, c.in.Stop(survivor))
+}
+
+func loseMajorityAfterAWrite(t *testing.T, c *Cluster) (leader, survivor int) {
+	leader = c.Leader()
 	survivor, other := (leader+1)%3, (leader+2)%3
 	c.Crash(other)
 	c.Delay(leader, survivor, 50*time.Millisecond)
@@ -526,7 +519,61 @@ func stopSurvivor(t *testing.T, c *Cluster) {
 	if _, err := c.DB(survivor).Get(t.Context(), "last", replkv.Local()); !errors.Is(err, replkv.ErrNotFound) {
 		t.Fatalf("the survivor has applied the write: %v", err)
 	}
-	if err := c.in.Stop(survivor); err == nil || !strings.Contains(err.Error(), "a lost leader may have acknowledged") {
+	return leader, survivor
+}
+
+func wantOrphanedWrite(t *testing.T, err error) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), "a lost leader may have acknowledged") {
 		t.Errorf("Shutdown returns %v, although only the log has a write", err)
 	}
+}
+
+// With five members, the leader still sends writes to one follower after the quorum is gone. It has
+// not acknowledged them, and it answers for all others in its own Shutdown.
+func TestShutdownOfFiveMembersWithTheLeaderLast(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixedWithArchive(t, 5)
+		c.Lead(4)
+		for i := range 3 {
+			noErrors(t, c.in.Stop(i))
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		if _, err := c.DB(4).Set(ctx, "late", nil); err == nil {
+			t.Fatal("a write has succeeded without a quorum")
+		}
+		noErrors(t, c.in.Stop(3), c.in.Stop(4))
+	})
+}
+
+// The lost leader answers again, but with an empty directory, so only the survivor's log has the write.
+func TestShutdownOfASurvivorBesideAnEmptyLeader(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixedWithArchive(t, 3)
+		leader, survivor := loseMajorityAfterAWrite(t, c)
+		c.Heal()
+		earlier := c.startEmpty(leader)
+		time.Sleep(5 * time.Second)
+		wantOrphanedWrite(t, c.in.Stop(survivor))
+		c.Crash(leader)
+		c.in.At(leader).FS = earlier[0] // for the final check
+	})
+}
+
+// fixedWithArchive starts n members without Voters, and archives a write.
+func fixedWithArchive(t *testing.T, n int) *Cluster {
+	b := &membucket.Bucket{}
+	c := assemble(t, n, manual, patient(time.Second), WithConfig(func(_ int, cfg *replkv.Config) {
+		cfg.Archive = archive.Config{Bucket: b}
+	}))
+	for i := range n {
+		c.Restart(i)
+	}
+	c.WaitReady()
+	c.writes(0, "first")
+	c.archived()
+	return c
 }

@@ -169,8 +169,26 @@ func (mgr *Manager) CheckMajority() error {
 	return fmt.Errorf("%w: voters have stopped without successors, so calls wait until %d members vote", kv.ErrNoLeader, autopilot.EnoughVoters(mgr.cfg.Voters))
 }
 
-// MayHaveVanished reports whether another member has not announced its stop, as Shutdown would.
-func (mgr *Manager) MayHaveVanished(id string) bool { return !mgr.peers.Get(id).Stopping }
+// MayHaveVanished reports whether another member has neither announced its stop, as Shutdown would,
+// nor shown that it still runs. It asks that member only if there is no leader to take over.
+func (mgr *Manager) MayHaveVanished(ctx context.Context, id string) bool {
+	if mgr.peers.Get(id).Stopping {
+		return false
+	}
+	leader, _, _ := mgr.cfg.Node.Leader()
+	return leader != "" || !mgr.stillRuns(ctx, id)
+}
+
+// stillRuns reports whether the process of a member that the state records answers. A later one may
+// have lost its directory.
+func (mgr *Manager) stillRuns(ctx context.Context, id string) bool {
+	m, listed := kv.Membership{Members: mgr.Members()}.Find(id)
+	if !listed || mgr.conditionOf(ctx, m).Err != nil {
+		return false
+	}
+	row, registered := mgr.cfg.Dir.State.Member(id)
+	return registered && mgr.peers.Get(id).HasStart(row.Start)
+}
 
 // AwaitMajority waits while CheckMajority fails, until ctx or limit is done.
 func (mgr *Manager) AwaitMajority(ctx, limit context.Context) error {

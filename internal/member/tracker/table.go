@@ -62,6 +62,9 @@ type Peer struct {
 	logged      reachLog
 }
 
+// HasStart reports whether start is that of the peer's latest process.
+func (p Peer) HasStart(start command.Start) bool { return p.start == start }
+
 func (n *Table) of(id string) *Peer {
 	x := n.by[id]
 	if x == nil {

@@ -169,7 +169,7 @@ func (f *FinalUpload) Finish(ctx context.Context, succeeded func(context.Context
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout(ctx, closeReserve, max(defaultFlushTimeout-time.Since(f.began), min(f.reserve, defaultFlushTimeout))))
 	defer cancel()
 	archived := func() bool {
-		f.orphan.Store(f.u.orphanedWrite())
+		f.orphan.Store(f.u.orphanedWrite(ctx))
 		return f.lacks(f.u.boundaries.newest()) == nil
 	}
 	if f.u.stopsAlone() { // Stop may have run out of time
@@ -191,16 +191,17 @@ func (f *FinalUpload) Finish(ctx context.Context, succeeded func(context.Context
 }
 
 // orphanedWrite returns the log index of the newest write that this member has not applied, and that
-// a vanished leader may have acknowledged, or 0. A leader that stops in order has applied all that it
-// has acknowledged, so its own Shutdown answers for that.
-func (u *Uploader) orphanedWrite() uint64 {
+// a vanished leader may have acknowledged, or 0. A leader that still runs, or stops in order, has
+// applied all that it has acknowledged, so its own Shutdown answers for that.
+func (u *Uploader) orphanedWrite(ctx context.Context) uint64 {
 	u.mu.Lock()
 	followed, ledTerm := u.followed, u.ledTerm
 	u.mu.Unlock()
-	if followed == "" || !u.cfg.MayHaveVanished(followed) {
+	if followed == "" {
 		return 0
 	}
-	if entry := u.lastWriteAfter(u.cfg.State.State().Index); entry != nil && (ledTerm == 0 || entry.Term != ledTerm) {
+	entry := u.lastWriteAfter(u.cfg.State.State().Index)
+	if entry != nil && (ledTerm == 0 || entry.Term != ledTerm) && u.cfg.MayHaveVanished(ctx, followed) {
 		return entry.Index
 	}
 	return 0

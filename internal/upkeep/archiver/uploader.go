@@ -51,9 +51,9 @@ type Config struct {
 	Initializing func() bool
 	// SoleVoter reports whether this member is its cluster's only voter.
 	SoleVoter func() bool
-	// MayHaveVanished reports whether another member would have said so if it had stopped in order,
-	// and has not.
-	MayHaveVanished func(id string) bool
+	// MayHaveVanished reports whether another member has neither announced its stop, nor shown that it
+	// still runs. It may ask that member.
+	MayHaveVanished func(ctx context.Context, id string) bool
 	// NeedsProof is true if the member must first show that no restore has replaced its cluster. See
 	// proof.go.
 	NeedsProof bool
