@@ -97,11 +97,12 @@ func isAbsence(err error) bool {
 		return false
 	}
 	cause := wire.FromStatus(err)
-	return isStarting(err) || errors.Is(cause, kv.ErrClosed) || errors.Is(cause, context.DeadlineExceeded)
+	return isNoVote(err) || errors.Is(cause, kv.ErrNoLeader) || errors.Is(cause, kv.ErrClosed) || errors.Is(cause, context.DeadlineExceeded)
 }
 
 // isStarting reports whether err is the answer of a peer that runs, but has not joined, or may not
-// vote yet.
+// vote yet. A failed connection also decodes to ErrNoLeader, but is no answer.
 func isStarting(err error) bool {
-	return isNoVote(err) || errors.Is(wire.FromStatus(err), kv.ErrNoLeader)
+	cause := wire.FromStatus(err)
+	return isNoVote(err) || (wire.Answered(cause) && errors.Is(cause, kv.ErrNoLeader))
 }

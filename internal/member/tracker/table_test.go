@@ -9,6 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/replkv/replkv/internal/rpc/wire"
 	"github.com/replkv/replkv/kv"
 )
@@ -94,9 +97,10 @@ func TestPeers(t *testing.T) {
 // A candidate can win before the last voter has joined, or may vote.
 func TestStartingPeerIsNotDown(t *testing.T) {
 	for err, down := range map[error]bool{
-		errors.New("RequestVote to a: " + NoVote + " a: its directory is new"): false,
-		fmt.Errorf("heartbeat to a: %w", wire.ToStatus(kv.ErrNoLeader)):        false,
-		errors.New("RequestVote to a: connection refused"):                     true,
+		errors.New("RequestVote to a: " + NoVote + " a: its directory is new"):                  false,
+		fmt.Errorf("heartbeat to a: %w", wire.ToStatus(kv.ErrNoLeader)):                         false,
+		errors.New("RequestVote to a: connection refused"):                                      true,
+		fmt.Errorf("heartbeat to a: %w", status.Error(codes.Unavailable, "connection refused")): true,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			peers := New(slog.New(slog.DiscardHandler), time.Second, nil)
