@@ -298,3 +298,21 @@ func TestSlowLoopAsksForTheRestEarly(t *testing.T) {
 		}
 	})
 }
+
+// A proxy may reset a call just when its deadline passes, or when the client gives it up.
+func TestResetAtTheEndOfACall(t *testing.T) {
+	reset := func(ctx context.Context, _ string, _, _ any, _ *grpc.ClientConn, _ grpc.UnaryInvoker, _ ...grpc.CallOption) error {
+		<-ctx.Done()
+		return status.Error(codes.Internal, "stream terminated by RST_STREAM with error code: INTERNAL_ERROR")
+	}
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld()
+		w.serve(t, "a", kvtest.NewFake())
+		c := w.client(t, Config{DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(reset)}}, "a")
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second/2)
+		defer cancel()
+		if _, err := c.Count(ctx, kv.All()); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Count returns %v, want a timeout", err)
+		}
+	})
+}
