@@ -175,8 +175,8 @@ func (f *FinalUpload) Finish(ctx context.Context, succeeded func(context.Context
 	if f.u.stopsAlone() { // Stop may have run out of time
 		defer func() { f.checkRivals(ctx, f.u.boundaries.newest()) }()
 	}
-	if archived() {
-		relieves(ctx) // still ask, because the member may apply more of the leader's entries until it is closed
+	// The member may apply more of the leader's entries until it is closed, also while it asks.
+	if archived() && (relieves(ctx) || archived()) {
 		return
 	}
 	wg.Go(func() {
