@@ -91,7 +91,7 @@ var ofLeases = []mutant{
 		file: "internal/member/lease/memory_format4.go",
 		old:  "Remaining: min(e.TTL, e.deadline.Sub(now))",
 		new:  "Remaining: e.TTL",
-		by:   trial{pkg: "tests/expiry", run: "^TestOneUpgrade$", why: `is due .* after its time`},
+		by:   trial{pkg: "internal/member/lease", run: "^TestConversionKeepsTheRemainingTime$", why: `the converted lease has`},
 	},
 }
 
