@@ -93,13 +93,16 @@ func TestSlowUserHoldsUpNoReconnect(t *testing.T) {
 
 // That user's probes fail on every link, so they do not show that a new one is better.
 func TestSlowUserReplacesNoWorkingLink(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := behindProxy(t, 300*time.Millisecond, usersOnly)
-		store := clientOfUsers(f, "member", "newcomer")
-		_ = getWithin(context.WithValue(t.Context(), slowUser{}, true), store, time.Second)
-		time.Sleep(3 * time.Second)
-		if err := getWithin(t.Context(), store, time.Second); err != nil {
-			t.Errorf("the client has left the member that works: %v", err)
-		}
-	})
+	for _, trip := range []time.Duration{300 * time.Millisecond, 2 * time.Millisecond} { // a near newcomer refuses before the member does
+		synctest.Test(t, func(t *testing.T) {
+			f := behindProxy(t, trip, usersOnly)
+			f.net.Delay(caller, "member", max(trip/2, 20*time.Millisecond))
+			store := clientOfUsers(f, "member", "newcomer")
+			_ = getWithin(context.WithValue(t.Context(), slowUser{}, true), store, time.Second)
+			time.Sleep(3 * time.Second)
+			if err := getWithin(t.Context(), store, time.Second); err != nil {
+				t.Errorf("with %v to the newcomer and back, the client has left the member that works: %v", trip, err)
+			}
+		})
+	}
 }
