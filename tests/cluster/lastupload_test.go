@@ -134,3 +134,19 @@ func TestShutdownOfDistantMembersBesideWrites(t *testing.T) {
 		})
 	}
 }
+
+// The wait for a goodbye that cannot arrive must leave time to ask the leader.
+func TestShortShutdownBesideASilentFollower(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := fixedWithArchive(t, 3)
+		c.Lead(0)
+		c.Cut(1, 2)
+		defer c.Heal()
+		c.writes(1, "last")
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		noErrors(t, c.DB(1).Shutdown(ctx))
+		c.Crash(1)
+	})
+}

@@ -53,9 +53,14 @@ func (mgr *Manager) Stop() {
 }
 
 // AwaitGoodbyes gives the requests of Stop a moment to arrive before the member closes its
-// connections. A member that misses one takes the stop for a crash.
+// connections. A member that misses one takes the stop for a crash. Most of ctx's time is left for
+// the last upload.
 func (mgr *Manager) AwaitGoodbyes(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, mgr.takes(timeouts.PollPeer))
+	limit := mgr.takes(timeouts.PollPeer)
+	if end, ok := ctx.Deadline(); ok {
+		limit = min(limit, time.Until(end)/4)
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for mgr.goodbyes.Load() > 0 && mgr.cfg.Ctx.Err() == nil && wait.Pause(ctx, nil, time.Millisecond) == nil {
 	}
