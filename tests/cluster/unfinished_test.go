@@ -53,6 +53,22 @@ func TestSingleStoreRepeatsUnfinishedRestore(t *testing.T) {
 	})
 }
 
+// One of the first operations of Open decides whether the directory needs a restore.
+func TestReadErrorSkipsNoRestore(t *testing.T) {
+	for at := range int64(4) {
+		synctest.Test(t, func(t *testing.T) {
+			fs := faultfs.New(disk.NewMem())
+			fs.SetFault((&oneFault{at: at + 1}).onDisk)
+			switch db, err := replkv.Open(restoringOn(fs, archiveOfTwoRuns(t))); {
+			case err == nil:
+				countRun(t, db, 2)
+			case !errors.Is(err, syscall.EIO):
+				t.Errorf("operation %d has failed, and Open returns %v, want the I/O error", at+1, err)
+			}
+		})
+	}
+}
+
 // Only a new directory refuses such an address, so Open must know whether the directory is new.
 func TestReadErrorAdmitsNoUnusableAddress(t *testing.T) {
 	for at := range int64(4) {

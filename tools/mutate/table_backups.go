@@ -56,20 +56,20 @@ var ofBackups = []mutant{
 		file: "internal/upkeep/archiver/shutdown.go",
 		old:  "if f == nil || f.handedOver.Load() {",
 		new:  "if true {",
-		by:   trial{profile: "lifecycle", seed: 24, why: `is lost although .*Shutdown.* returned nil`},
+		by:   trial{profile: "lifecycle", seed: 34, why: `is lost although .*Shutdown.* returned nil`},
 	},
 	{
 		name: "a cluster is healthy although its archive has no base",
 		file: "internal/upkeep/archiver/health.go",
 		old:  "u.unreliable = p.CheckReliable()",
 		new:  "u.unreliable = nil",
-		by:   trial{profile: "lifecycle", seed: 23, why: `the verdict was healthy|a restore fails|although all members are healthy`},
+		by:   trial{pkg: "tests/cluster", run: "^TestNoBaseIsNotHealthy$", why: `want degraded with "has no base"`},
 	},
 	{
 		name: "a cluster is healthy however far its archive lags",
 		file: "internal/upkeep/health/verdict.go",
 		old:  "archiveGrace = 25 * time.Second",
 		new:  "archiveGrace = time.Hour",
-		by:   trial{profile: "lifecycle", seed: 0, why: `is lost although the verdict was healthy`},
+		by:   trial{pkg: "internal/upkeep/health", run: "^TestJudge$", why: `archive: Judge = .*healthy`},
 	},
 }

@@ -8,14 +8,14 @@ var ofLifecycles = []mutant{
 		file: "internal/member/membership/departure.go",
 		old:  "return mgr.settings.Restores && mgr.Stopping()",
 		new:  "return false",
-		by:   trial{profile: "lifecycle", seed: 30, why: `stuck: unavailable: _ of _ voters answer`},
+		by:   trial{pkg: "tests/cluster", run: "^TestNewcomerWhileAllVotersStop$", why: `no leader|want healthy`},
 	},
 	{
 		name: "a single store begins empty after one read error",
 		file: "archive.go",
 		old:  "&& !owner.Abandoned {\n\t\treturn start, err",
 		new:  "&& !owner.Abandoned {\n\t\treturn start, nil",
-		by:   trial{profile: "lifecycle", seed: 34, why: `a write is lost|revisions have fallen`},
+		by:   trial{pkg: "tests/cluster", run: "^TestReadErrorSkipsNoRestore$", why: `has counted 1 runs`},
 	},
 	{
 		name: "a write does not wait for the format",
@@ -36,13 +36,13 @@ var ofLifecycles = []mutant{
 		file: "close.go",
 		old:  "waited := db.awaitDrain()",
 		new:  "waited := false",
-		by:   trial{profile: "lifecycle", seed: 45, why: `stuck: unavailable: _ of _ voters answer|has kept its vote`},
+		by:   trial{pkg: "tests/mounted", run: "^TestCloseAfterServeLetsVoteMove$", why: `has kept its vote`},
 	},
 	{
 		name: "a restore omits the late uploads of a historical timeline",
 		file: "internal/upkeep/archiver/growth.go",
 		old:  "return !l.Extent.Partial && l.Unchanged()",
 		new:  "return true",
-		by:   trial{profile: "lifecycle", seed: 56, why: `a write is lost although`},
+		by:   trial{pkg: "internal/upkeep/archiver", run: "^TestGrownAncestorIsABranch$", why: `the branches are`},
 	},
 }
