@@ -13,15 +13,29 @@ import (
 )
 
 func (a *app) indexCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "index", Short: "List and drop the indexes of tables", Example: "  replkv index ls"}
-	cmd.AddCommand(withClient(timeout, &cobra.Command{Use: "ls [PREFIX]", Short: "List indexes", Args: cobra.MaximumNArgs(1),
+	cmd := &cobra.Command{
+		Use:     "index",
+		Short:   "List and drop the indexes of tables",
+		Example: "  replkv index ls",
+	}
+	cmd.AddCommand(withClient(timeout, &cobra.Command{
+		Use:   "ls [PREFIX]",
+		Short: "List indexes",
+		Args:  cobra.MaximumNArgs(1),
 		Long: "List indexes. To find them, the command reads all other keys below PREFIX. It begins with the top folders,\n" +
 			"and a terminal shows the indexes found so far. An index is incomplete until Build has finished.\n" +
 			"It is lagging if a program that does not declare it has written records. Such a program leaves a mark for each record,\n" +
-			"and lookups are slower because they also read the marks.", Example: "  replkv index ls users/"}, a.listIndexes),
-		withClient(timeout, &cobra.Command{Use: "drop TABLE NAME", Short: "Delete an index and its rows", Args: cobra.ExactArgs(2),
+			"and lookups are slower because they also read the marks.",
+		Example: "  replkv index ls users/",
+	}, a.listIndexes),
+		withClient(timeout, &cobra.Command{
+			Use:   "drop TABLE NAME",
+			Short: "Delete an index and its rows",
+			Args:  cobra.ExactArgs(2),
 			Long: "Delete an index and its rows. TABLE is as in replkv index ls. The records stay. The next Build that declares the index adds it\n" +
-				"again, and lookups in it fail until then. Exit code 4 if there is no such index.", Example: "  replkv index drop users/ team"}, a.dropIndex))
+				"again, and lookups in it fail until then. Exit code 4 if there is no such index.",
+			Example: "  replkv index drop users/ team",
+		}, a.dropIndex))
 	return cmd
 }
 
