@@ -209,3 +209,14 @@ func TestNoEmptyStoreBesideAnArchiveWithData(t *testing.T) {
 		openSingle(t, cfg)
 	})
 }
+
+// With a slow bucket, pruning takes the rest of the time that Close has for the archive.
+func TestCloseReleasesTheLockOfASlowBucket(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &farBucket{delay: 350 * time.Millisecond}
+		for range 10 {
+			db := openWithin(t, withoutDisk(b), 0, 10*time.Second)
+			noErrors(t, errorOf(db.Add(t.Context(), "runs", 1)), db.Close())
+		}
+	})
+}
