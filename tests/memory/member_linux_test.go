@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/archive"
 )
 
 func TestMain(m *testing.M) {
@@ -32,6 +33,10 @@ func runMember(dir string) {
 		cfg.ID = os.Getenv("MEMBER_ID") // all members share one host name
 		cfg.Voters = 3
 		cfg.Secret = os.Getenv("REPLKV_SECRET")
+	}
+	if dir := os.Getenv("MEMBER_ARCHIVE"); dir != "" {
+		cfg.Archive.Bucket = archive.Dir(dir)
+		cfg.Archive.RestoreEmpty = true
 	}
 	db, err := replkv.Open(cfg)
 	if err != nil {
@@ -54,7 +59,7 @@ func runMember(dir string) {
 	}
 }
 
-// obey runs "set FIRST END SIZE TTL", "large CALLERS KIND", "count", "leads" or "backup". The answer is
+// obey runs "set FIRST END SIZE TTL", "large CALLERS KIND", "count", "leads", "backup" or "stop". The answer is
 // a number of keys, callers, leaders or bytes.
 func obey(db *replkv.DB, line string) (n int, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
@@ -75,6 +80,8 @@ func obey(db *replkv.DB, line string) (n int, err error) {
 			return 1, nil
 		}
 		return 0, nil
+	case "stop":
+		return 0, db.Shutdown(ctx)
 	case "backup":
 		var size counter
 		_, err := db.Backup(ctx, &size)

@@ -41,6 +41,22 @@ func TestSingleStore(t *testing.T) {
 	fits(t, "a restart and a scan", c)
 }
 
+// The restore replays the log faster than the writes have arrived.
+func TestRestoreOfTheArchive(t *testing.T) {
+	const written = 20_000
+	bucket := "MEMBER_ARCHIVE=" + t.TempDir()
+	c := start(t, 128*mib, t.TempDir(), bucket)
+	c.ask("set 0 %d %d 0", written, 10<<10)
+	c.ask("stop")
+	fits(t, "the bulk load", c)
+	c = start(t, 128*mib, t.TempDir(), bucket)
+	c.limit -= c.limit / 8 // the application needs some memory too
+	if n := c.ask("count"); n != written {
+		t.Errorf("the restored member has %d keys, want %d", n, written)
+	}
+	fits(t, "a restore", c)
+}
+
 func TestThreeMembers(t *testing.T) {
 	ids := []string{"a", "b", "c"}
 	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}

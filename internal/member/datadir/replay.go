@@ -9,8 +9,9 @@ import (
 	"github.com/replkv/replkv/store"
 )
 
-// replayBytes is how much of the log is applied at a time.
-const replayBytes = 4 << 20
+// replayBytes is how much of the log is applied at a time. Pebble keeps a batch that exceeds half a
+// memtable on the heap until it is flushed, and several can wait for that.
+const replayBytes = 256 << 10
 
 // BootstrapEntry is the type of an entry that marks where a restored state became a new cluster.
 // Replaying it calls store.Store.Bootstrap with its data, which is the first configuration.
