@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/spf13/cobra"
@@ -33,14 +34,14 @@ func forceFlag(cmd *cobra.Command, force *bool, usage string) {
 	onlyOnCommandLine(cmd.Flags().Lookup("force"))
 }
 
-// prepareWrites returns the store for writes to the given keys and prefixes. It also returns the
-// items of the keys in read, if the caller may read them. Both take one round trip together.
-func (c *cluster) prepareWrites(ctx context.Context, force bool, written []kv.Range, read ...string) (*marking.Store, map[string]kv.Item, error) {
-	var old map[string]kv.Item
+// prepareWrites returns the store for writes to the given keys and prefixes. It also describes the
+// values of the keys in replaced, if the caller may read them. Both take one round trip together.
+func (c *cluster) prepareWrites(ctx context.Context, force bool, written []kv.Range, replaced ...string) (*marking.Store, oldValues, error) {
+	old := oldValues{}
 	var readErr error
 	var reading sync.WaitGroup
-	if len(read) > 0 {
-		reading.Go(func() { old, readErr = c.GetMany(ctx, read...) })
+	if len(replaced) > 0 {
+		reading.Go(func() { readErr = old.read(ctx, c.Client, replaced) })
 	}
 	store := marking.New(c.Client, c.credential, force)
 	err := store.Find(ctx, written...)
@@ -51,18 +52,77 @@ func (c *cluster) prepareWrites(ctx context.Context, force bool, written []kv.Ra
 	return store, old, err
 }
 
+// oldValue describes the value that a write replaces. It is zero if the key does not exist.
+type oldValue struct {
+	key       string
+	encrypted bool
+	expires   bool
+}
+
+type oldValues map[string]oldValue
+
+// read adds the keys that exist. If there are several, the member examines their values, which may
+// be too large to download. A single key needs no Txn, which an access rule may refuse by its name.
+func (old oldValues) read(ctx context.Context, db kv.KV, keys []string) error {
+	if len(keys) == 1 {
+		items, err := db.GetMany(ctx, keys...)
+		for _, item := range items {
+			old.add(item, sealed.Is(item.Value))
+		}
+		return err
+	}
+	var txn kv.Txn
+	for _, key := range keys {
+		get := kv.GetOp(kv.Key(key))
+		get.KeysOnly = true
+		txn.Then = append(txn.Then, get, kv.TxnOp(kv.Txn{If: isEncrypted(key)}))
+	}
+	res, err := db.Txn(ctx, txn)
+	if errors.Is(err, kv.ErrTooLarge) {
+		half := len(keys) / 2
+		if err := old.read(ctx, db, keys[:half]); err != nil {
+			return err
+		}
+		return old.read(ctx, db, keys[half:])
+	}
+	for pair := range slices.Chunk(res.Results, 2) {
+		for _, item := range pair[0].Items {
+			old.add(item, pair[1].Txn.Succeeded)
+		}
+	}
+	return err
+}
+
+func (old oldValues) add(item kv.Item, encrypted bool) {
+	old[item.Key] = oldValue{
+		key:       item.Key,
+		encrypted: encrypted,
+		expires:   item.Lease != 0,
+	}
+}
+
+// isEncrypted returns conditions that hold if a key's value continues sealed.Magic.
+func isEncrypted(key string) []kv.Compare {
+	first, end, _ := kv.Prefix(sealed.Magic).Bounds()
+	above := kv.ValueIs(key, []byte(first))
+	above.Is = kv.Greater
+	below := kv.ValueIs(key, []byte(end))
+	below.Is = kv.Less
+	return []kv.Compare{above, below}
+}
+
 // checkEncryption refuses to replace an encrypted value with a plain one.
-func checkEncryption(old kv.Item, value []byte) error {
-	if sealed.Is(old.Value) && !sealed.Is(value) {
+func checkEncryption(old oldValue, value []byte) error {
+	if old.encrypted && !sealed.Is(value) {
 		return badUsage("%s has an encrypted value, and the command would store plain text, which the application may be unable to read; "+
-			"make the change there, or give --force", line(old.Key))
+			"make the change there, or give --force", line(old.key))
 	}
 	return nil
 }
 
 // noteRemovedTTL is for a write without a TTL that has replaced old.
-func (a *app) noteRemovedTTL(old kv.Item) {
-	if old.Lease != 0 {
-		fmt.Fprintf(a.err, "warning: removed the TTL of %s, so the key no longer expires; set --keep-ttl keeps a TTL\n", line(old.Key))
+func (a *app) noteRemovedTTL(old oldValue) {
+	if old.expires {
+		fmt.Fprintf(a.err, "warning: removed the TTL of %s, so the key no longer expires; set --keep-ttl keeps a TTL\n", line(old.key))
 	}
 }

@@ -1,15 +1,20 @@
 package main
 
 import (
+	"bytes"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/replkv/replkv"
 	"github.com/replkv/replkv/encrypt"
+	"github.com/replkv/replkv/internal/base/sealed"
 	"github.com/replkv/replkv/internal/rpc/secret"
 	"github.com/replkv/replkv/kv"
 )
@@ -235,4 +240,67 @@ func TestIndexCheckDoesNotReadTheKeyAgain(t *testing.T) {
 	if code := run(t.Context(), args, strings.NewReader(""), removesFile(key), &notes); code != 0 || !strings.Contains(notes.String(), "Rebuild") {
 		t.Errorf("exit code %d and %q, want 0 and a warning", code, &notes)
 	}
+}
+
+// The values exceed what one transaction may compare.
+func TestTxnDownloadsNoOldValues(t *testing.T) {
+	t.Parallel()
+	text := secret.Generate()
+	inner, addr := listenLocally(t)
+	listener := &countingListener{Listener: inner}
+	db := openStore(t, replkv.Config{
+		Peers:    "a=" + addr,
+		Secret:   text,
+		Listener: listener,
+	})
+	users := wordTable(t, db, false)
+	const valueBytes = 900 << 10
+	args := []string{"txn", "-e", addr, "--secret-file", tempFile(t, text)}
+	for i := range 40 {
+		key := fmt.Sprint("large/", i)
+		_, err := db.Set(t.Context(), key, bytes.Repeat([]byte{0xff}, valueBytes))
+		succeeds(t, err)
+		args = append(args, "set "+key+" small")
+	}
+	for _, name := range []string{"bob", "eve"} {
+		_, err := db.Set(t.Context(), "shop/users/"+name, make([]byte, valueBytes))
+		succeeds(t, err)
+		args = append(args, "del shop/users/"+name)
+	}
+	_, err := db.Set(t.Context(), "large/17", []byte(sealed.Magic+"rest"), kv.TTL(time.Hour))
+	succeeds(t, err)
+
+	call(t, exitUsage, "large/17 has an encrypted value", args...)
+	out := call(t, 0, "removed the TTL of large/17", append(args, "--force")...)
+	if n := strings.Count(out, "warning"); n != 1 {
+		t.Errorf("there are %d warnings, want 1: %s", n, out)
+	}
+	if sent := listener.sent.Load(); sent >= valueBytes {
+		t.Errorf("the member has sent %d bytes, want less than one value", sent)
+	}
+	checkLookups(t, users, "the transaction")
+}
+
+// countingListener counts the bytes that its connections send.
+type countingListener struct {
+	net.Listener
+	sent atomic.Int64
+}
+
+func (l *countingListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return countingConn{conn, &l.sent}, nil
+}
+
+type countingConn struct {
+	net.Conn
+	sent *atomic.Int64
+}
+
+func (c countingConn) Write(p []byte) (int, error) {
+	c.sent.Add(int64(len(p)))
+	return c.Conn.Write(p)
 }

@@ -72,29 +72,45 @@ func (p *plan) canMark(w write) bool { return !w.ofIndex && !p.upkeep[w.table].e
 
 func (w write) keepsLease() bool { return w.op.KeepLease || w.op.Kind == kv.OpAdd }
 
-// readRecords returns the first item in the keys of each write whose plan depends on it.
+// readRecords returns the first item in the keys of each write whose plan depends on it. An item has
+// its value only if changesNothing compares that.
 func (p *plan) readRecords(ctx context.Context, writes []write) (map[kv.Range]kv.Item, error) {
 	old := map[kv.Range]kv.Item{}
-	var keys []string
+	var compared []string
+	var gets []kv.Op
 	for _, w := range writes {
 		key, single := w.keys.Single()
-		if single {
-			if w.op.Kind == kv.OpDelete || w.keepsLease() || !p.canMark(w) {
-				keys = append(keys, key)
+		switch {
+		case !single:
+			for item, err := range p.db.Scan(ctx, w.keys, kv.Limit(1), kv.KeysOnly()) {
+				if err != nil {
+					return nil, err
+				}
+				old[w.keys] = item
 			}
-			continue
-		}
-		for item, err := range p.db.Scan(ctx, w.keys, kv.Limit(1), kv.KeysOnly()) {
-			if err != nil {
-				return nil, err
-			}
-			old[w.keys] = item
+		case w.op.Kind == kv.OpSet && !p.canMark(w):
+			compared = append(compared, key)
+		case w.op.Kind == kv.OpDelete || w.keepsLease():
+			get := kv.GetOp(w.keys)
+			get.KeysOnly = true
+			gets = append(gets, get)
 		}
 	}
-	if len(keys) == 0 {
+	if len(gets) > 0 {
+		res, err := p.db.Txn(ctx, kv.Txn{Then: gets})
+		if err != nil {
+			return nil, err
+		}
+		for i, r := range res.Results {
+			for _, item := range r.Items {
+				old[gets[i].Range] = item
+			}
+		}
+	}
+	if len(compared) == 0 {
 		return old, nil
 	}
-	items, err := p.db.GetMany(ctx, keys...)
+	items, err := p.db.GetMany(ctx, compared...)
 	for key, item := range items {
 		old[kv.Key(key)] = item
 	}
