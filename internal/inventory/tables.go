@@ -5,9 +5,11 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/replkv/replkv/kv"
 )
@@ -63,25 +65,7 @@ type TableSearch struct {
 // Around returns the tables that have one of the keys as a record, or among the keys of their
 // indexes. It finds those whose Prefix ends with a separator.
 func (s TableSearch) Around(ctx context.Context, keys []string) ([]Table, error) {
-	var lists []string
-	seen := map[string]bool{}
-	for _, key := range keys {
-		for _, folder := range append(tablePrefixes(key), tablePrefixes(tableOf(key))...) {
-			if seen[folder] {
-				continue
-			}
-			seen[folder] = true
-			for _, indexPrefix := range IndexPrefixes(folder) {
-				if s.MayRead(kv.Key(indexPrefix + listName)) {
-					lists = append(lists, indexPrefix+listName)
-				}
-			}
-		}
-	}
-	found, err := s.read(ctx, lists)
-	if errors.Is(err, kv.ErrPermissionDenied) {
-		found, err = s.readAllowed(ctx, lists)
-	}
+	found, err := s.findLists(ctx, keys)
 	var tables []Table
 	for _, item := range found {
 		var list indexList
@@ -95,17 +79,85 @@ func (s TableSearch) Around(ctx context.Context, keys []string) ([]Table, error)
 	return tables, err
 }
 
-// listsPerRead is how many keys one request asks for.
-const listsPerRead = 500
+const (
+	// listsPerRead is how many keys one request asks for.
+	listsPerRead = 500
+	// listsPerRound limits the memory of a search. A nested key can belong to dozens of tables.
+	listsPerRound = 64 * listsPerRead
+	// concurrentReads is how many requests run at once.
+	concurrentReads = 8
+)
+
+// findLists returns the lists of the tables around the keys.
+func (s TableSearch) findLists(ctx context.Context, keys []string) (found []kv.Item, err error) {
+	var refused []string // the shortest lists, from the first refusal on
+	for lists := range s.possibleLists(keys) {
+		if refused == nil {
+			items, err := s.read(ctx, lists)
+			if err == nil {
+				found = append(found, items...)
+				continue
+			}
+			if !errors.Is(err, kv.ErrPermissionDenied) {
+				return nil, err
+			}
+		}
+		refused = shortest(append(refused, lists...))
+	}
+	allowed, err := s.readAllowed(ctx, refused)
+	return append(found, allowed...), err
+}
+
+// possibleLists yields the keys that the lists of the tables around the keys would have, about
+// listsPerRound at a time.
+func (s TableSearch) possibleLists(keys []string) iter.Seq[[]string] {
+	return func(yield func([]string) bool) {
+		var lists []string
+		seen := map[string]bool{}
+		for _, key := range keys {
+			for _, folder := range append(tablePrefixes(key), tablePrefixes(tableOf(key))...) {
+				if !seen[folder] {
+					seen[folder] = true
+					lists = s.appendLists(lists, folder)
+				}
+			}
+			if len(lists) >= listsPerRound {
+				if !yield(lists) {
+					return
+				}
+				lists = nil
+			}
+		}
+		yield(lists)
+	}
+}
+
+// appendLists appends the keys that the list of a table with this Prefix can have.
+func (s TableSearch) appendLists(lists []string, table string) []string {
+	for _, indexPrefix := range IndexPrefixes(table) {
+		if key := indexPrefix + listName; s.MayRead(kv.Key(key)) {
+			lists = append(lists, key)
+		}
+	}
+	return lists
+}
 
 // read returns the lists that exist.
 func (s TableSearch) read(ctx context.Context, lists []string) (found []kv.Item, err error) {
-	for _, keys := range s.dropEmpty(ctx, lists) {
-		items, err := s.Store.GetMany(ctx, keys...)
-		if err != nil {
+	for requests := range slices.Chunk(s.dropEmpty(ctx, lists), concurrentReads) {
+		items := make([]map[string]kv.Item, len(requests))
+		errs := make([]error, len(requests))
+		var reading sync.WaitGroup
+		for i, keys := range requests {
+			reading.Go(func() { items[i], errs[i] = s.Store.GetMany(ctx, keys...) })
+		}
+		reading.Wait()
+		if err := cmp.Or(errs...); err != nil {
 			return nil, err
 		}
-		found = slices.AppendSeq(found, maps.Values(items))
+		for _, byKey := range items {
+			found = slices.AppendSeq(found, maps.Values(byKey))
+		}
 	}
 	return found, nil
 }
@@ -146,10 +198,15 @@ func (s TableSearch) dropEmpty(ctx context.Context, lists []string) [][]string {
 // maxSingleReads limits the refusals for a caller whose rights only the member knows.
 const maxSingleReads = 32
 
-// readAllowed reads the shortest lists one by one, and leaves out those that the member refuses.
-func (s TableSearch) readAllowed(ctx context.Context, lists []string) (found []kv.Item, err error) {
+// shortest returns the maxSingleReads shortest lists.
+func shortest(lists []string) []string {
 	slices.SortStableFunc(lists, func(a, b string) int { return cmp.Compare(len(a), len(b)) })
-	for _, key := range lists[:min(len(lists), maxSingleReads)] {
+	return lists[:min(len(lists), maxSingleReads)]
+}
+
+// readAllowed reads the lists one by one, and leaves out those that the member refuses.
+func (s TableSearch) readAllowed(ctx context.Context, lists []string) (found []kv.Item, err error) {
+	for _, key := range lists {
 		items, err := s.read(ctx, []string{key})
 		if err != nil && !errors.Is(err, kv.ErrPermissionDenied) {
 			return nil, err

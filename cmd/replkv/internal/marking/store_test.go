@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -154,6 +155,73 @@ func TestDeletionInFullStore(t *testing.T) {
 			if refused := errors.Is(err, kv.ErrQuota) && strings.Contains(err.Error(), "--force"); refused == force || (res.Deleted == 1) != force {
 				t.Errorf("with force %v, Delete = %+v, %v", force, res, err)
 			}
+		}
+	})
+}
+
+// slowReads takes a second for each GetMany, and records the largest transaction.
+type slowReads struct {
+	kv.KV
+	reads     atomic.Int64
+	mostSteps int
+}
+
+func (s *slowReads) GetMany(ctx context.Context, keys ...string) (map[string]kv.Item, error) {
+	s.reads.Add(1)
+	time.Sleep(time.Second)
+	return s.KV.GetMany(ctx, keys...)
+}
+
+func (s *slowReads) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
+	s.mostSteps = max(s.mostSteps, len(t.Then))
+	return s.KV.Txn(ctx, t)
+}
+
+// Each key has its own folders, and exists already, so few of the possible lists can be ruled out.
+func TestSearchAmongNestedKeysIsBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := replkvtest.Open(t)
+		w := kv.NewBulkWriter(t.Context(), db)
+		var keys []string
+		for i := range 4000 {
+			keys = append(keys, fmt.Sprintf("tenants/%d/orders/%d-a-b-c-d/items/1", i%10, i))
+			succeeds(t, w.Set(keys[i], nil))
+		}
+		succeeds(t, w.Flush())
+		newUsers(t, kv.Sub(db, "tenants/9/orders/3999-a-b-c-d/"))
+		record := "tenants/9/orders/3999-a-b-c-d/users/bob"
+
+		slow := &slowReads{KV: db}
+		s := New(slow, nil, false)
+		began := time.Now()
+		succeeds(t, s.FindImported(t.Context(), append(keys, record)))
+		if !s.IsRecord(record) {
+			t.Error("the table was not found")
+		}
+		if reads := slow.reads.Load(); time.Since(began) > time.Duration(reads)*time.Second/4 {
+			t.Errorf("%d reads have taken %v, so too few have run concurrently", reads, time.Since(began))
+		}
+		if slow.mostSteps > 70 {
+			t.Errorf("the search has held the keys of %d requests at once", slow.mostSteps)
+		}
+	})
+}
+
+func TestRefusedSearchOfManyFolders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := replkvtest.Open(t)
+		newUsers(t, db)
+		_, err := db.Set(t.Context(), "_index/tenants/1", nil)
+		succeeds(t, err)
+		var keys []string
+		for i := range 4000 {
+			keys = append(keys, fmt.Sprintf("tenants/%d-a-b-c-d/items/1", i))
+		}
+		slow := &slowReads{KV: oneIndex{db}}
+		s := New(slow, nil, false)
+		succeeds(t, s.FindImported(t.Context(), append(keys, "users/bob")))
+		if !s.IsRecord("users/bob") || slow.reads.Load() > 40 {
+			t.Errorf("after %d reads, the table is known: %v", slow.reads.Load(), s.IsRecord("users/bob"))
 		}
 	})
 }
