@@ -172,7 +172,11 @@ func (w *worker[T]) recoverFrom(failed *failedClaim) error {
 	known := maps.Clone(w.running) // before the read, because jobs may end during it
 	w.mu.Unlock()
 	return w.retry(ctx, func(ctx context.Context) error {
-		claimed, err := w.q.list(ctx, kv.Prefix(runningKeys+w.name+"/"), kv.AtLeast(w.seen)) // includes the fence
+		rev, err := w.q.revision(ctx) // includes the fence, and the end of each job that known lacks
+		if err != nil {
+			return err
+		}
+		claimed, err := w.q.list(ctx, kv.Prefix(runningKeys+w.name+"/"), kv.AtLeast(rev))
 		for _, p := range claimed {
 			if known[p.attempt()] == nil {
 				w.start(p)
