@@ -155,7 +155,7 @@ func (t renewingTransport) RoundTrip(req *http.Request) (*http.Response, error) 
 		return nil, err
 	}
 	resp, err := t.RoundTripper.RoundTrip(req)
-	if err == nil && resp.StatusCode == http.StatusForbidden {
+	if err == nil && (resp.StatusCode == http.StatusForbidden || resp.StatusCode == http.StatusBadRequest) { // Amazon's ExpiredToken has status 400
 		t.keys.cache.Load().doubt()
 	}
 	return resp, err

@@ -21,7 +21,7 @@ import (
 // in this process, so no request opens a socket.
 type cloud struct {
 	requests []string // in the forms that RoundTrip shows
-	refuses  bool     // S3 answers with 403
+	refusal  int      // the status with which S3 refuses the keys, or 0
 }
 
 var signer = regexp.MustCompile(`Credential=([^/]*)/\d+/([^/]*)/`)
@@ -57,8 +57,11 @@ func (c *cloud) RoundTrip(req *http.Request) (*http.Response, error) {
 	case req.Method == http.MethodDelete:
 		c.requests = append(c.requests, req.URL.Host+signed)
 	}
-	if c.refuses {
-		return answer(req, http.StatusForbidden, "<Error><Code>InvalidAccessKeyId</Code></Error>")
+	switch c.refusal {
+	case http.StatusForbidden:
+		return answer(req, c.refusal, "<Error><Code>InvalidAccessKeyId</Code></Error>")
+	case http.StatusBadRequest:
+		return answer(req, c.refusal, "<Error><Code>ExpiredToken</Code></Error>")
 	}
 	return accept(req)
 }
@@ -213,7 +216,7 @@ func TestRoleIsAssumedOnceForEachExpiry(t *testing.T) {
 		assumedDuring := func(d time.Duration) int {
 			mock.requests = nil
 			for range d / time.Second {
-				if err := b.Delete(t.Context(), "name"); (err != nil) != mock.refuses {
+				if err := b.Delete(t.Context(), "name"); (err != nil) != (mock.refusal != 0) {
 					t.Fatalf("Delete returned %v", err)
 				}
 				time.Sleep(time.Second)
@@ -223,9 +226,13 @@ func TestRoleIsAssumedOnceForEachExpiry(t *testing.T) {
 		if n := assumedDuring(time.Hour); n != 2 {
 			t.Errorf("the role was assumed %d times in an hour, want 2", n)
 		}
-		mock.refuses = true
+		mock.refusal = http.StatusForbidden
 		if n := assumedDuring(time.Minute); n != 6 {
 			t.Errorf("the role was assumed %d times in a minute of refusals, want 6", n)
+		}
+		mock.refusal = http.StatusBadRequest // minio repeats such a request, so more than a minute passes
+		if n := assumedDuring(time.Minute); n < 6 {
+			t.Errorf("the role was assumed %d times while its token had expired, want at least 6", n)
 		}
 	})
 }
