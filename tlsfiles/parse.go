@@ -52,5 +52,6 @@ func keyPair(chain []*x509.Certificate, key []byte) (*tls.Certificate, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w; the key must be in PEM or DER without a passphrase, and its certificate must come first", err)
 	}
+	pair.Leaf = chain[0] // with GODEBUG=x509keypairleaf=0, it would be nil
 	return &pair, nil
 }

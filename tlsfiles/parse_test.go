@@ -54,6 +54,7 @@ func TestBundlesLoseNoAuthority(t *testing.T) {
 }
 
 func TestKeysAndChains(t *testing.T) {
+	t.Setenv("GODEBUG", "x509keypairleaf=0") // package tls then leaves Leaf empty
 	root := testcert.Issue(t, nil, x509.Certificate{})
 	between := testcert.Issue(t, root, x509.Certificate{IsCA: true, KeyUsage: x509.KeyUsageCertSign})
 	own := testcert.Issue(t, between, x509.Certificate{})
