@@ -17,9 +17,9 @@ import (
 // count, and neither does a dead letter. So an attempt always begins after the call, and the job
 // should read its data when it runs. The key must not be empty.
 //
-// Jobs with the same key do not run at the same time, except in the cases in which one job can run
-// twice at once, such as a stalled worker. A job that waits for another one counts as delayed. After
-// a failed attempt or a Retry, several jobs with a key can wait, and they run in any order.
+// Jobs with the same key do not run at the same time, except after Abort, and in the cases in which
+// one job can run twice at once, such as a stalled worker. A job that waits for another one counts as
+// delayed. After a failed attempt or a Retry, several jobs with a key can wait, and they run in any order.
 //
 // Each job that waits for another one costs about one write a minute. So if a key has many dead
 // letters, Retry one and Discard the rest. If a worker dies after Finish, the next job with that key
