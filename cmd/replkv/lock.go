@@ -23,7 +23,10 @@ const (
 
 func (a *app) lockCommand() *cobra.Command {
 	var try bool
-	cmd := withClient(timeout, &cobra.Command{Use: "lock NAME -- COMMAND [ARG...]", Short: "Run a command while holding a lock", Args: cobra.MinimumNArgs(2),
+	cmd := withClient(timeout, &cobra.Command{
+		Use:   "lock NAME -- COMMAND [ARG...]",
+		Short: "Run a command while holding a lock",
+		Args:  cobra.MinimumNArgs(2),
 		Long: `Wait for a lock, and run a command while holding it. The exit code is that of the command, or 6 if
 a signal has ended it or the lock may have been lost. Its environment variable REPLKV_LOCK_TOKEN is a
 number that increases with each holder of the lock. All words after COMMAND are its arguments, even

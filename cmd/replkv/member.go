@@ -61,7 +61,10 @@ commands can be repeated.`,
 	add.Flags().BoolVar(&nonvoter, "nonvoter", false, "add a learner, which receives the data but does not vote until it is promoted")
 	add.Flags().BoolVar(&spare, "spare", false, "like --nonvoter, but the leader may promote it to replace a dead voter; see serve --replace-after")
 	cmd.AddCommand(add, a.replaceCommand(), a.leaderCommand(),
-		a.memberChange(timeout, &cobra.Command{Use: "ls", Aliases: []string{"list"}, Args: cobra.NoArgs,
+		a.memberChange(timeout, &cobra.Command{
+			Use:     "ls",
+			Aliases: []string{"list"},
+			Args:    cobra.NoArgs,
 			Short:   "List the members",
 			Example: "  replkv member ls"},
 			listMembers),
@@ -71,7 +74,10 @@ commands can be repeated.`,
 			func(ctx context.Context, db *cluster, args []string) (kv.Membership, error) {
 				return db.Promote(ctx, args[0])
 			}),
-		a.memberChange(timeout, &cobra.Command{Use: "rm ID", Aliases: []string{"remove"}, Args: cobra.ExactArgs(1),
+		a.memberChange(timeout, &cobra.Command{
+			Use:     "rm ID",
+			Aliases: []string{"remove"},
+			Args:    cobra.ExactArgs(1),
 			Short:   "Remove a member permanently; its directory is never accepted again",
 			Example: "  replkv member rm 4"},
 			func(ctx context.Context, db *cluster, args []string) (kv.Membership, error) {

@@ -87,7 +87,10 @@ func (a *app) listQueues(ctx context.Context, db *cluster, args []string) error 
 
 func (a *app) deadCommand(verb, short string, do func(inventory.RawQueue, context.Context, string) error) *cobra.Command {
 	var all bool
-	cmd := withClient(timeout, &cobra.Command{Use: verb + " QUEUE [ID...]", Short: short, Args: cobra.MinimumNArgs(1),
+	cmd := withClient(timeout, &cobra.Command{
+		Use:     verb + " QUEUE [ID...]",
+		Short:   short,
+		Args:    cobra.MinimumNArgs(1),
 		Long:    short + ". Exit code 4 if there is no such dead letter.\n" + queueNameHelp + "\nWith --all, write the exact prefix.",
 		Example: "  replkv queue " + verb + " mails/ --all"},
 		func(ctx context.Context, db *cluster, args []string) error {
