@@ -10,7 +10,7 @@ import (
 )
 
 // newest is the first version in CHANGELOG.md.
-const newest = "v0.11.0"
+const newest = "v0.12.0"
 
 const library = "github.com/replkv/replkv"
 
