@@ -34,8 +34,8 @@ import (
 	"github.com/replkv/replkv/tools/internal/repo"
 )
 
-// lastRelease is the commit of v0.10.0. It is not a tag, because a clone may lack the tags.
-const lastRelease = "b271cb91"
+// lastRelease is the commit of v0.11.0. It is not a tag, because a clone may lack the tags.
+const lastRelease = "a1a58e83"
 
 func main() {
 	if len(os.Args) > 1 {
