@@ -12,16 +12,22 @@ import (
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 
-// TestDowntimeWithAnArchive passes one archive between single stores without a disk, from the last
+// TestDowntimeWithAnArchive passes one archive between single stores without a disk, from an old
 // release to this one and back.
 func TestDowntimeWithAnArchive(t *testing.T) {
+	t.Parallel()
+	t.Run("last release", func(t *testing.T) { passArchive(t, lastRelease) })
+	t.Run("v0.10.0", func(t *testing.T) { passArchive(t, release010, "--wall-clock-ttl") })
+}
+
+func passArchive(t *testing.T, oldCommit string, oldFlags ...string) {
 	const ttl = 20 * time.Second
-	op := newOperator(t)
+	op := newOperatorFrom(t, oldCommit)
 	c, err := process.NewCluster(t.TempDir(), "a", "b", "c")
 	op.must(err)
 	c.EndWith(t)
 	flags := []string{"--archive", t.TempDir(), "--archive-restore"}
-	op.old.serveFlags = []string{"--wall-clock-ttl"}
+	op.old.serveFlags = oldFlags
 	start := func(i int, r release) *member {
 		m := &member{Member: c.Members[i], t: t}
 		op.must(m.Start(exec.Command(r.replkv, slices.Concat(m.args(), flags, r.serveFlags)...)))

@@ -3,19 +3,27 @@
 package upgrade
 
 import (
-	"fmt"
 	"testing"
 	"time"
 )
 
-// TestDowntime rolls a cluster up and back, with and without the last release's option to count
-// downtime. It also stops all members, under each release.
+// TestDowntime rolls a cluster up and back, from the last release, and from v0.10.0 with and without
+// its option to count downtime. It also stops all members, under each release.
 func TestDowntime(t *testing.T) {
 	const ttl = 15 * time.Second
-	for _, oldFlags := range [][]string{nil, {"--wall-clock-ttl"}} {
-		t.Run(fmt.Sprint("flags ", oldFlags), func(t *testing.T) {
-			op := newOperator(t)
-			op.old.serveFlags = oldFlags
+	for _, old := range []struct {
+		name        string
+		commit      string
+		flags       []string
+		firstCounts bool // whether the first start after that release counts the downtime
+	}{
+		{name: "last release", commit: lastRelease, firstCounts: true},
+		{name: "v0.10.0", commit: release010},
+		{name: "v0.10.0 with its option", commit: release010, flags: []string{"--wall-clock-ttl"}},
+	} {
+		t.Run(old.name, func(t *testing.T) {
+			op := newOperatorFrom(t, old.commit)
+			op.old.serveFlags = old.flags
 			op.startMembers()
 			// outage sets a key, and stops all members for longer than its TTL.
 			outage := func(key string, next release) {
@@ -39,8 +47,12 @@ func TestDowntime(t *testing.T) {
 				}
 			}
 
-			outage("of the last release", op.next)
-			op.until("valid", op.next, "get", "of the last release")
+			outage("of the old release", op.next)
+			if old.firstCounts {
+				op.refused("not found", op.next, "get", "of the old release")
+			} else {
+				op.until("valid", op.next, "get", "of the old release")
+			}
 			outage("of this release", op.next)
 			op.refused("not found", op.next, "get", "of this release")
 			roll(op.old)

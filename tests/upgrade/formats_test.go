@@ -23,8 +23,8 @@ import (
 // oldFormats has the first and the last format that a rolling upgrade raises.
 var oldFormats = []uint32{1, 5}
 
-// TestOldFormat upgrades a cluster that the last release runs in an old format, and goes back. The
-// format must rise without "replkv upgrade".
+// TestOldFormat upgrades a cluster that v0.10.0 runs in an old format, and goes back. The format
+// must rise without "replkv upgrade".
 func TestOldFormat(t *testing.T) {
 	t.Parallel()
 	for _, format := range oldFormats {
@@ -37,8 +37,8 @@ func TestOldFormat(t *testing.T) {
 	}
 }
 
-// TestOldFormatWithMemberDown is like TestOldFormat, but a non-voter is down, so a leader of the
-// last release refuses to raise the format. The non-voter returns at the end.
+// TestOldFormatWithMemberDown is like TestOldFormat, but a non-voter is down, so a leader of
+// v0.10.0 refuses to raise the format. The non-voter returns at the end.
 func TestOldFormatWithMemberDown(t *testing.T) {
 	t.Parallel()
 	for _, format := range oldFormats {
@@ -65,10 +65,10 @@ type oldCluster struct {
 	restored map[string]kv.Item // the items of the backup
 }
 
-// restoreOldCluster restores a fixture of tests/compat with the last release, which keeps its
-// format, and lets two more members join.
+// restoreOldCluster restores a fixture of tests/compat with v0.10.0, which keeps its format, and
+// lets two more members join.
 func restoreOldCluster(t *testing.T, format uint32) *oldCluster {
-	op := newOperator(t)
+	op := newOperatorFrom(t, release010)
 	fixture, err := zip.OpenReader(fmt.Sprintf("../compat/testdata/format%d/backup.zip", format))
 	must(t, err)
 	defer fixture.Close()
@@ -123,8 +123,8 @@ func (c *oldCluster) awaitAllExcept(m *member) {
 	}
 }
 
-// rollOutAndBack restarts each voter with this release, and then with the last one. The first voter
-// follows a leader of the last release. awaitVoters waits until the next voter may stop.
+// rollOutAndBack restarts each voter with this release, and then with v0.10.0. The first voter
+// follows a leader of v0.10.0. awaitVoters waits until the next voter may stop.
 func (c *oldCluster) rollOutAndBack(awaitVoters func()) {
 	first := c.members[0]
 	leader := c.members[2]

@@ -15,9 +15,9 @@ import (
 	"github.com/replkv/replkv/replkvtest"
 )
 
-// TestGroupsBesideOldWorkers checks that workers of the last release neither reorder nor lose the
-// jobs of groups. They pass no turn on. The new worker begins again and again, so that its repair
-// does not take a minute each time.
+// TestGroupsBesideOldWorkers checks that workers of v0.10.0 neither reorder nor lose the jobs of
+// groups. They pass no turn on. The new worker begins again and again, so that its repair does not
+// take a minute each time.
 func TestGroupsBesideOldWorkers(t *testing.T) {
 	if os.Getenv("REPLKV_UPGRADE") == "" {
 		t.Skip("set REPLKV_UPGRADE=1 to run this test")
@@ -50,7 +50,7 @@ func TestGroupsBesideOldWorkers(t *testing.T) {
 		n, err := r.q.Counts(t.Context())
 		return err == nil && n == want
 	}
-	startProgram(t, db, "jobs", lastRelease)("work")
+	startProgram(t, db, "jobs", release010)("work")
 	must(t, cluster.Poll(timeout, func() bool { return left(queue.Counts{Delayed: groups * (jobsOfGroup - 1)}) }))
 	must(t, cluster.Poll(10*timeout, func() bool {
 		shift, stop := context.WithTimeout(t.Context(), 200*time.Millisecond)

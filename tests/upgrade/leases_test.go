@@ -11,7 +11,7 @@ import (
 	"github.com/replkv/replkv/kv"
 )
 
-// expiring is a key with a TTL of an hour, which the last release has stored.
+// expiring is a key with a TTL of an hour, which the old release has stored.
 type expiring struct {
 	op    *operator
 	db    *client.Client

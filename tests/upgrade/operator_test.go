@@ -20,6 +20,7 @@ const healthy = "HEALTHY: all 3 voters"
 type operator struct {
 	t         *testing.T
 	old, next release
+	oldCommit string
 	members   []*member
 	endpoints []string
 	loads     []*load
@@ -30,12 +31,24 @@ type operator struct {
 	secretFile string // empty if the cluster has no secret
 }
 
+// newOperator returns an operator whose old release is the last one.
 func newOperator(t *testing.T) *operator {
+	return newOperatorFrom(t, lastRelease)
+}
+
+// newOperatorFrom returns an operator whose old release is that of a commit.
+func newOperatorFrom(t *testing.T, commit string) *operator {
 	if os.Getenv("REPLKV_UPGRADE") == "" {
 		t.Skip("set REPLKV_UPGRADE=1 to build and run the last release")
 	}
 	t.Parallel()
-	return &operator{t: t, old: releaseOf(t, lastRelease), next: releaseOf(t, checkout), first: firstRevision}
+	return &operator{
+		t:         t,
+		old:       releaseOf(t, commit),
+		next:      releaseOf(t, checkout),
+		oldCommit: commit,
+		first:     firstRevision,
+	}
 }
 
 // startRollout starts three members of the last release, and the clients.
@@ -51,7 +64,7 @@ func (o *operator) startLoads() {
 	o.loads = []*load{startLoad(o.t, o.old, o.endpoints), startLoad(o.t, o.next, o.endpoints)}
 }
 
-// startMembers starts three members of the last release.
+// startMembers starts three members of the old release.
 func (o *operator) startMembers() {
 	t := o.t
 	c, err := process.NewCluster(t.TempDir(), "a", "b", "c")
@@ -62,11 +75,17 @@ func (o *operator) startMembers() {
 	o.startEach(c.Members)
 }
 
-// startEach starts the last release for each of three members. The others join the first one.
+// startEach starts the old release for each of three members. The others join the first one.
 func (o *operator) startEach(processes []*process.Member) {
-	for _, p := range processes {
+	for i, p := range processes {
 		m := &member{Member: p, t: o.t, join: strings.Join(o.endpoints, ",")}
 		m.start(o.old)
+		if i == 0 && o.oldCommit != release010 {
+			// Since v0.11.0, a member adds no second member until its settings name the others.
+			m.stop()
+			m.join = processes[1].Addr + "," + processes[2].Addr
+			m.start(o.old)
+		}
 		o.members, o.endpoints = append(o.members, m), append(o.endpoints, m.Addr)
 	}
 	o.until(healthy, o.old, "check")

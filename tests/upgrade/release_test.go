@@ -13,8 +13,12 @@ import (
 	"github.com/replkv/replkv/internal/testkit/process"
 )
 
-// lastRelease is the commit of v0.10.0.
-const lastRelease = "b271cb91"
+// lastRelease is the commit of v0.11.0.
+const lastRelease = "a1a58e83"
+
+// release010 is the commit of v0.10.0. It is the newest release that runs a cluster below format 6,
+// that counts downtime only on request, and whose workers know no groups.
+const release010 = "b271cb91"
 
 // release contains the paths of a release's programs.
 type release struct {
