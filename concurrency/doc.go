@@ -47,5 +47,5 @@
 // Each session that holds a lock or is waiting for it has a key, which consists of the name, a
 // slash, and the lease ID as 16 hexadecimal digits. It may have a second key that ends in ".gate".
 // Other keys below the name are ignored. Do not use the same name for a lock and an election, and
-// do not write these keys yourself.
+// do not write these keys yourself. Tables, and the commands copy and import, leave them alone.
 package concurrency

@@ -154,9 +154,7 @@ func (l *line) check(ctx context.Context, store kv.KV, q queue, me spot) (key st
 	}
 	var txn kv.Txn
 	for _, s := range append(spots, me) {
-		get := kv.GetOp(kv.Key(s.key))
-		get.KeysOnly = true
-		txn.Then = append(txn.Then, get)
+		txn.Then = append(txn.Then, getKey(s.key))
 	}
 	res, err := store.Txn(ctx, txn)
 	if errors.Is(err, kv.ErrTooLarge) { // the member allows only a few steps
@@ -165,15 +163,11 @@ func (l *line) check(ctx context.Context, store kv.KV, q queue, me spot) (key st
 	if err != nil {
 		return "", 0, false, err
 	}
-	exists := func(i int, s spot) bool {
-		items := res.Results[i].Items
-		return len(items) == 1 && items[0].CreateRevision == s.created && q.has(&items[0])
-	}
-	if !exists(len(spots), me) {
+	if !q.shows(res.Results[len(spots)].Items, me) {
 		return "", 0, false, errDeleted
 	}
 	for i, s := range slices.Backward(spots) {
-		if exists(i, s) {
+		if q.shows(res.Results[i].Items, s) {
 			l.forget(spots[i+1:])
 			return s.key, res.Revision, true, nil
 		}

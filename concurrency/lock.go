@@ -117,8 +117,8 @@ func (l *Lock) IsOwner() kv.Compare { return l.owner }
 // not be renewed in time, when the store is closed, and at Release. Unless the process was paused,
 // the first two leave LockConfig.Margin before another holder can begin.
 //
-// If another program revokes the lease, the channel is closed only at the next renewal, within a
-// third of the TTL. It is not closed if another program deletes the lock's key.
+// If another program revokes the lease or deletes the lock's key, or if the store is restored, the
+// channel is closed at the next renewal, within a third of the TTL.
 func (l *Lock) Done() <-chan struct{} { return l.s.Done() }
 
 // Err returns nil until Done is closed. After that, it returns an error that wraps ErrSessionEnded

@@ -2,11 +2,13 @@ package concurrency
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync/atomic"
 
+	"github.com/replkv/replkv/internal/base/lockkey"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -34,6 +36,7 @@ type place struct {
 	first   bool        // the queue was empty when it entered
 	gateRev kv.Revision // last known ModRevision of gate; 0 if it does not exist
 
+	held    bool          // protected by s.mu; whether the place is first, and is not being given up
 	leaving bool          // protected by s.mu; whether the place is being given up
 	left    chan struct{} // closed when leave has finished
 	err     error         // why giving up the place failed; valid after left is closed
@@ -44,7 +47,7 @@ type place struct {
 func newPlace(s *Session, name string) *place {
 	q := queueOf(name)
 	key := q.key(s.lease)
-	return &place{s: s, name: name, q: q, key: key, gate: key + ".gate", doubt: s.resumed, left: make(chan struct{})}
+	return &place{s: s, name: name, q: q, key: key, gate: key + lockkey.Gate, doubt: s.resumed, left: make(chan struct{})}
 }
 
 func (p *place) token() Token { return Token(p.owner.Load()) }
@@ -57,6 +60,10 @@ func (p *place) isOwner() kv.Compare {
 func (p *place) created(at kv.Revision) {
 	p.owner.Store(int64(at))
 	p.mod.Store(int64(at))
+	p.s.mu.Lock()
+	defer p.s.mu.Unlock()
+	p.s.latest = p
+	p.s.revision = cmp.Or(p.s.revision, at)
 }
 
 // enter writes the key. The same transaction finds out whether that is the only one, so a free lock needs no read.
@@ -204,6 +211,7 @@ func (p *place) leave() {
 	s := p.s
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	p.held = false
 	p.leaving = true
 	s.stopIfUnusedLocked()
 	if s.renewing.Err() != nil {
@@ -254,9 +262,7 @@ func (p *place) shut(ctx context.Context) error {
 	if _, err := p.s.store.Set(ctx, p.gate, nil, kv.WithLease(p.s.lease)); err != nil {
 		return err
 	}
-	get := kv.GetOp(kv.Key(p.key))
-	get.KeysOnly = true
-	res, err := p.s.store.Txn(ctx, kv.Txn{Then: []kv.Op{get}}) // a wrapper could make a Get stale
+	res, err := p.s.store.Txn(ctx, kv.Txn{Then: []kv.Op{getKey(p.key)}}) // a wrapper could make a Get stale
 	if err != nil {
 		return err
 	}

@@ -2,9 +2,9 @@ package concurrency
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
+	"github.com/replkv/replkv/internal/base/lockkey"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -17,13 +17,25 @@ type queue struct {
 func queueOf(name string) queue { return queue{prefix: name + "/"} }
 
 // key returns the key that represents a lease's place in the queue.
-func (q queue) key(id kv.LeaseID) string { return fmt.Sprintf("%s%016x", q.prefix, int64(id)) }
+func (q queue) key(id kv.LeaseID) string { return q.prefix + lockkey.Name(id) }
 
 func (q queue) keys() kv.Range { return kv.Prefix(q.prefix) }
 
 // has reports whether an existing item is a place in the queue. Other keys may have the same
 // prefix.
 func (q queue) has(it *kv.Item) bool { return it.Lease != 0 && it.Key == q.key(it.Lease) }
+
+// getKey returns a step that reads a key without its value.
+func getKey(key string) kv.Op {
+	get := kv.GetOp(kv.Key(key))
+	get.KeysOnly = true
+	return get
+}
+
+// shows reports whether a place still exists, given what getKey has found for its key.
+func (q queue) shows(found []kv.Item, s spot) bool {
+	return len(found) == 1 && found[0].CreateRevision == s.created && q.has(&found[0])
+}
 
 func spotOf(it *kv.Item) spot { return spot{it.CreateRevision, it.Key} }
 

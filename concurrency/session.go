@@ -49,6 +49,10 @@ type Session struct {
 	// places contains the session's place in each queue. Invariant: the session has at most one place
 	// per name, so that it never waits for itself.
 	places map[string]*place
+	// latest is the place that has entered its queue last, or nil. revision is that of the first place,
+	// until verify has seen a newer one.
+	latest   *place
+	revision kv.Revision
 }
 
 var (
@@ -150,6 +154,10 @@ func (s *Session) Context() context.Context { return s.ctx }
 // Done returns a channel that is closed when the session has ended or may have ended. This happens
 // when its lease is gone or could not be renewed in time, when its ctx is done, or when the
 // store or the session is closed. The session may then have lost all its locks.
+//
+// The session also ends at its next renewal, within a third of the TTL, if another program has deleted
+// the key of a lock that it holds. So does a session that has used a lock or an election, after the
+// store has been restored.
 func (s *Session) Done() <-chan struct{} { return s.ctx.Done() }
 
 // Err returns nil while the session is running. After that, it returns an error that wraps
@@ -234,7 +242,7 @@ type renewal struct {
 	err   error
 }
 
-// renew makes one attempt.
+// renew makes one attempt. If that succeeds, it verifies the session's locks.
 func (s *Session) renew(timeout time.Duration, results chan<- renewal) {
 	ctx, cancel := context.WithTimeout(s.renewing, timeout)
 	defer cancel()
@@ -243,6 +251,9 @@ func (s *Session) renew(timeout time.Duration, results chan<- renewal) {
 	select {
 	case results <- r:
 	case <-s.renewing.Done():
+	}
+	if r.err == nil {
+		s.verify(ctx)
 	}
 }
 
@@ -301,6 +312,9 @@ func (s *Session) acquire(ctx context.Context, name string, take func(context.Co
 		p.leave()
 		return nil, err
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p.held = true
 	return p, nil
 }
 
