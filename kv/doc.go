@@ -92,9 +92,10 @@
 //
 // Without Unwrap, begin the transaction on the Store of the table or queue. In other transactions,
 // calls return [ErrInvalidArgument] if a [Sub] above the wrapper would be lost, or if the store that
-// the wrapper embeds has other keys than the transaction. A wrapper that has its store in a named
-// field is taken to be the transaction's own store, and so is a nil Store. So a wrapper that changes
-// keys should use a named field. That also keeps it from inheriting the Unwrap of another wrapper.
+// the wrapper embeds has other keys than the transaction. They also do so if the wrapper has a
+// Sub in a named field, and the transaction is not inside that Sub. Any other wrapper is taken to be the
+// transaction's own store, and so is a nil Store. So a wrapper that changes keys should use a named
+// field. That also keeps it from inheriting the Unwrap of another wrapper.
 //
 // # Other names
 //

@@ -2,6 +2,7 @@ package kv
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -72,8 +73,15 @@ func (t *ReadTx) locate(root KV) (prefix string, serves, known bool) {
 // A wrapper may change keys, so the store that it embeds is no reason to move the transaction. But if
 // that store is elsewhere, the transaction has most likely not been begun through the wrapper.
 func (t *ReadTx) alreadyAt(wrapper KV, prefix string) bool {
-	inner := embeddedStore(wrapper)
-	if _, ok := t.from.(storeMatcher); !ok || inner == nil {
+	var inner KV
+	if _, ok := t.from.(storeMatcher); ok {
+		var all []KV
+		inner, all = storesIn(wrapper)
+		if inner == nil && !t.mayComeFrom(all, maxWrappers) {
+			return false
+		}
+	}
+	if inner == nil {
 		return prefix == "" || t.prefix == t.store+prefix
 	}
 	root, below := unwrap(inner)
@@ -83,6 +91,22 @@ func (t *ReadTx) alreadyAt(wrapper KV, prefix string) bool {
 	}
 	place := base + below + prefix
 	return serves && (place == t.store || place == t.prefix)
+}
+
+// maxWrappers ends the search if wrappers refer to each other.
+const maxWrappers = 8
+
+// mayComeFrom reports whether a wrapper with these stores can have begun the transaction. Whatever
+// the wrapper does to keys, they stay inside each Sub behind it. It returns true if there are no stores.
+func (t *ReadTx) mayComeFrom(stores []KV, wrappers int) bool {
+	return len(stores) == 0 || wrappers == 0 || slices.ContainsFunc(stores, func(s KV) bool {
+		root, below := unwrap(s)
+		if base, serves, known := t.locate(root); known {
+			return serves && strings.HasPrefix(t.prefix, base+below)
+		}
+		_, behind := storesIn(root)
+		return strings.Contains(t.prefix, below) && t.mayComeFrom(behind, wrappers-1)
+	})
 }
 
 func (t *ReadTx) checkKey(key string) error {

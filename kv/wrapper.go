@@ -1,6 +1,9 @@
 package kv
 
-import "reflect"
+import (
+	"reflect"
+	"sync"
+)
 
 // This file looks through Subs and wrappers. It only finds out where keys are. No call may go to the
 // store that it finds, because that would bypass the wrapper.
@@ -35,28 +38,61 @@ func parentOf(s KV) (parent KV, prefix string) {
 	}
 }
 
-// embeddedStore returns the KV that a wrapper embeds, or nil. It reads no named field, because a
-// wrapper may replace such a field under a lock of its own.
-func embeddedStore(wrapper KV) KV {
+// storesIn returns the KV that a wrapper embeds, or nil. all has that store, or else those in the
+// wrapper's named fields.
+//
+// A wrapper may replace a named field under a lock of its own. So storesIn holds the wrapper's locks while
+// it reads them. It does not wait for a lock, which its own caller may hold, but then reads no such field.
+func storesIn(wrapper KV) (embedded KV, all []KV) {
 	v := reflect.Indirect(reflect.ValueOf(wrapper))
 	if v.Kind() != reflect.Struct {
-		return nil
+		return nil, nil
 	}
 	if !v.CanAddr() {
 		copied := reflect.New(v.Type()).Elem()
 		copied.Set(v)
 		v = copied
 	}
+	var named, locks []reflect.Value
 	for _, f := range reflect.VisibleFields(v.Type()) {
-		// The fields of an embedded struct come next. A copy of it could include a lock.
-		if !f.Anonymous || f.Type.Kind() == reflect.Struct || !f.Type.Implements(reflect.TypeFor[KV]()) {
+		field, err := v.FieldByIndexErr(f.Index)
+		if err != nil {
 			continue
 		}
-		if field, err := v.FieldByIndexErr(f.Index); err == nil && !field.IsZero() {
-			return reflect.NewAt(f.Type, field.Addr().UnsafePointer()).Elem().Interface().(KV) // the field may be unexported
+		field = reflect.NewAt(f.Type, field.Addr().UnsafePointer()) // the field may be unexported
+		isStruct := f.Type.Kind() == reflect.Struct                 // a copy of it could include a lock
+		if !isStruct {
+			field = field.Elem()
+		}
+		switch t := field.Type(); {
+		case t == reflect.TypeFor[*sync.Mutex]() || t == reflect.TypeFor[*sync.RWMutex]():
+			locks = append(locks, field)
+		case !t.Implements(reflect.TypeFor[KV]()):
+		case !f.Anonymous:
+			named = append(named, field)
+		case !isStruct && !field.IsZero(): // the fields of an embedded struct come next
+			embedded = field.Interface().(KV)
+			return embedded, []KV{embedded}
 		}
 	}
-	return nil
+	for _, field := range locks {
+		lock := field.Interface().(tryLocker)
+		if field.IsNil() || !lock.TryLock() {
+			return nil, nil
+		}
+		defer lock.Unlock()
+	}
+	for _, field := range named {
+		if !field.IsZero() {
+			all = append(all, field.Interface().(KV))
+		}
+	}
+	return nil, all
+}
+
+type tryLocker interface {
+	TryLock() bool
+	Unlock()
 }
 
 // sameStore is like a == b, which would panic for a struct with a func or a slice. Two such stores

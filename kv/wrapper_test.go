@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 
@@ -30,7 +31,7 @@ type (
 	lowerCase  struct{ unexported }
 )
 
-// concealing has its store in a named field, which package kv does not read. Only Update works.
+// concealing has its store in a named field. Only Update works.
 type concealing struct {
 	kv.KV
 	store kv.KV
@@ -118,6 +119,76 @@ func TestSubOfAConcealingWrapper(t *testing.T) {
 			got, err := keyWritten(t, c.begins, c.table)
 			if got != c.want || (got == "" && !errors.Is(err, kv.ErrInvalidArgument)) {
 				t.Errorf("%s: the table writes %q, want %q: %v", name, got, c.want, err)
+			}
+		}
+	})
+}
+
+// guarded replaces its store under a lock.
+type guarded struct {
+	kv.KV // nil
+	mu    sync.RWMutex
+	store kv.KV
+}
+
+func (w *guarded) Update(ctx context.Context, fn func(*kv.Tx) error) (kv.Revision, error) {
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	return w.store.Update(ctx, fn)
+}
+
+func (w *guarded) replace(store kv.KV) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.store = store
+}
+
+// byValue has another wrapper in a field of a struct type.
+type byValue struct {
+	kv.KV // nil
+	inner concealing
+}
+
+func (w byValue) Update(ctx context.Context, fn func(*kv.Tx) error) (kv.Revision, error) {
+	return w.inner.Update(ctx, fn)
+}
+
+func TestTenantInANamedField(t *testing.T) {
+	onBoth(t, func(t *testing.T, s kv.KV) {
+		tenant := kv.SubStore(s.(kv.Store), "tenants/4/")
+		for name, wrapper := range map[string]kv.KV{
+			"one wrapper":           concealing{store: tenant},
+			"a pointer":             &concealing{store: tenant},
+			"two wrappers":          concealing{store: concealing{store: tenant}},
+			"around an embedding":   concealing{store: embedding{Store: tenant}},
+			"around an Unwrap":      concealing{store: unwrapping{tenant}},
+			"inside an embedding":   struct{ kv.KV }{concealing{store: tenant}},
+			"a Sub in between":      concealing{store: kv.Sub(concealing{store: s}, "tenants/4/")},
+			"a wrapper with a lock": &guarded{store: tenant},
+			"a struct in a struct":  byValue{inner: concealing{store: tenant}},
+		} {
+			if key, err := keyWritten(t, wrapper, wrapper); key != "tenants/4/plans/k" {
+				t.Errorf("%s: in its own Update, the table writes %q: %v", name, key, err)
+			}
+			for _, begins := range []kv.KV{s, kv.Sub(s, "tenants/42/"), concealing{store: kv.Sub(s, "tenants/5/")}} {
+				if key, err := keyWritten(t, begins, wrapper); !errors.Is(err, kv.ErrInvalidArgument) {
+					t.Errorf("%s: in an Update of another store, the table writes %q: %v", name, key, err)
+				}
+			}
+		}
+	})
+}
+
+// The race detector checks this test.
+func TestWrapperMayReplaceItsStore(t *testing.T) {
+	onBoth(t, func(t *testing.T, s kv.KV) {
+		wrapper := &guarded{store: s}
+		var replacing sync.WaitGroup
+		defer replacing.Wait()
+		for range 50 {
+			replacing.Go(func() { wrapper.replace(s) })
+			if key, err := keyWritten(t, s, wrapper); key != "plans/k" {
+				t.Fatalf("the table writes %q: %v", key, err)
 			}
 		}
 	})
