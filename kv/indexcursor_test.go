@@ -2,6 +2,7 @@ package kv_test
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/replkv/replkv/kv"
@@ -50,5 +51,33 @@ func TestCachedKeyDoesNotAdmitTheCursorOfAnotherStore(t *testing.T) {
 		}
 		wantPage(t, other, foreign, "bob")
 		wantPage(t, table, own, "bob")
+	})
+}
+
+func TestCursorOfAnotherRange(t *testing.T) {
+	onBoth(t, func(t *testing.T, s kv.KV) {
+		table := users(s, byEmail)
+		for _, key := range strings.Fields("a1 a2 b1 b2 c1 c2") {
+			put(t, table, key, user{Email: key})
+		}
+		for _, index := range []string{"", "email"} {
+			for _, c := range []struct {
+				order  []kv.ScanOption
+				passed string
+				ahead  string
+			}{
+				{nil, "a", "c"},
+				{[]kv.ScanOption{kv.Reverse()}, "c", "a"},
+			} {
+				_, cursor, err := table.Page(t.Context(), index, kv.Prefix("b"), "", 1, c.order...)
+				must(t, err)
+				if page, _, err := table.Page(t.Context(), index, kv.Prefix(c.passed), cursor, 5, c.order...); !errors.Is(err, kv.ErrInvalidCursor) {
+					t.Errorf("index %q, a cursor past the range %q: %v, %v", index, c.passed, page, err)
+				}
+				if page, _, err := table.Page(t.Context(), index, kv.Prefix(c.ahead), cursor, 5, c.order...); len(page) != 2 || err != nil {
+					t.Errorf("index %q, a cursor before the range %q: %v, %v", index, c.ahead, page, err)
+				}
+			}
+		}
 	})
 }
