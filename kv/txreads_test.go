@@ -226,3 +226,30 @@ func TestReadsInUpdateDoNotSlowDownWithItsWrites(t *testing.T) {
 		}
 	})
 }
+
+func TestLeaseOfAnUncommittedTTLIsRefused(t *testing.T) {
+	onBoth(t, func(t *testing.T, s kv.KV) {
+		_, err := s.Update(t.Context(), func(tx *kv.Tx) error {
+			must(t, tx.Set("login", nil, kv.TTL(time.Minute)))
+			must(t, tx.Set("renamed", nil, kv.TTL(time.Minute)))
+			must(t, tx.Set("renamed", nil, kv.KeepLease()))
+			must(t, tx.Increment("visits", 1, kv.TTL(time.Minute)))
+			for scanned, err := range tx.Scan(kv.All(), kv.KeysOnly()) {
+				must(t, err)
+				got, err := tx.Get(scanned.Key)
+				must(t, err)
+				for _, item := range []kv.Item{scanned, got} {
+					if err := tx.Set("token", nil, kv.WithLease(item.Lease)); !errors.Is(err, kv.ErrInvalidArgument) {
+						t.Errorf("attaching a key to the lease of %s returns %v", item.Key, err)
+					}
+				}
+			}
+			return nil
+		})
+		must(t, err)
+		time.Sleep(2 * time.Minute)
+		if left := contents(t, s); len(left) != 0 {
+			t.Errorf("after their TTL, the store has the keys %q", left)
+		}
+	})
+}

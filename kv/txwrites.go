@@ -18,7 +18,16 @@ type txWrite struct {
 }
 
 func (w *txWrite) item(key string) Item {
-	return Item{Key: key, Value: append([]byte{}, w.value...), Lease: w.lease}
+	return Item{Key: key, Value: append([]byte{}, w.value...), Lease: w.shownLease()}
+}
+
+// shownLease returns the lease that a read of the key shows. 0 would make a key permanent that the
+// caller attaches to the lease of a TTL.
+func (w *txWrite) shownLease() LeaseID {
+	if w.ttl != 0 {
+		return pendingLease
+	}
+	return w.lease
 }
 
 // writeSet holds the writes of a transaction. They are sorted only when a scan needs that.
