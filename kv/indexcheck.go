@@ -232,6 +232,9 @@ func (c *indexCheck[T]) row(row Item) error {
 }
 
 func (c *indexCheck[T]) record(item Item) error {
+	if c.table.records().isLock(item) {
+		return nil
+	}
 	item.Key = item.Key[len(c.table.Prefix):]
 	e, err := c.table.records().Decode(item, nil)
 	if err != nil {

@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
+
+	"github.com/replkv/replkv/internal/base/walk"
 )
 
 // Clear deletes each record that exists when it begins, however many there are, and however often
 // they are written. Records that are created while it runs may survive, with their index rows. The
-// table keeps its list of indexes.
+// table keeps its list of indexes, and the keys of locks stay; see [Table].
 //
 // It works in batches, and deletes each record with its index rows in one transaction. Only the
 // rows of a record that is written all the time are removed after the record, and Count includes
@@ -31,9 +34,8 @@ func (t IndexedTable[T]) Clear(ctx context.Context) error {
 }
 
 func (t IndexedTable[T]) clear(ctx context.Context, began Revision) error {
-	records := All().under(t.Prefix)
 	copiesLeft := t.removeCopies(ctx, began) != nil // if the disk is full, deleting the records must still be tried
-	err := inBatches(ctx, t.Store, records, began, func(keys []string) error {
+	err := t.inRecordBatches(ctx, began, func(keys []string) error {
 		err := t.deleteRecords(ctx, keys, recordWrite[T]{delete: true})
 		if len(keys) == 1 && refusedWith(err, ErrTooLarge) { // the record has too many rows
 			err = t.deleteRecords(ctx, keys, recordWrite[T]{delete: true, leaveRows: true})
@@ -43,7 +45,7 @@ func (t IndexedTable[T]) clear(ctx context.Context, began Revision) error {
 	if err != nil {
 		return err
 	}
-	err = inBatches(ctx, t.Store, records, began, func(keys []string) error {
+	err = t.inRecordBatches(ctx, began, func(keys []string) error {
 		copiesLeft = true // a writer of v0.5.0 may have made one
 		return t.deleteBusy(ctx, keys, began)
 	})
@@ -56,6 +58,17 @@ func (t IndexedTable[T]) clear(ctx context.Context, began Revision) error {
 		}
 	}
 	return t.removeLeftRows(ctx)
+}
+
+// inRecordBatches is like inBatches for the table's keys, except those of locks.
+func (t IndexedTable[T]) inRecordBatches(ctx context.Context, began Revision, do func(keys []string) error) error {
+	return eachBatch(ctx, t.Store, All().under(t.Prefix), began, func(items []Item) error {
+		keys := keysOf(slices.DeleteFunc(items, mayBeLock))
+		if len(keys) == 0 {
+			return nil
+		}
+		return walk.Divide(keys, blamesWrites, do)
+	})
 }
 
 // deleteRecords applies deletion to each of the keys, which include Prefix. It leaves a record that

@@ -8,16 +8,18 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 )
 
 // Migrate calls change for each record, and stores the result with the record's remaining TTL. The
 // table stays in use meanwhile. It does not write a record whose new bytes equal the stored ones.
-// An encrypted record is always written.
+// An encrypted record is always written. It leaves the keys of locks alone; see [Table].
 //
 // It works in batches, each of which commits together with the key progress of t.Store. So no
 // record is changed twice, even if several replicas call Migrate at once. If it fails or the
 // process dies, call it again. Once it has succeeded, further calls with that key change nothing.
-// The key must lie outside the table, and nothing else may use it.
+// The key must lie outside the table. Migrate returns ErrInvalidArgument if another table has used it.
+// It records the table in a second key, which is progress followed by a zero byte.
 //
 // Migrate never overwrites a concurrent write, and never brings back a deleted record. It assumes
 // that whatever is written to the table after its start has the new form already, and may or may
@@ -116,7 +118,7 @@ func (m *migration[T]) validate() error {
 	case prefix == "":
 		return invalid("the progress key %q would be a record, because the table has no Prefix; "+
 			"if its Store is a Sub, migrate a table that has the parent store as its Store, and the Sub's prefix as its Prefix", m.progress)
-	case All().under(prefix).Contains(m.progress):
+	case strings.HasPrefix(m.progress, prefix):
 		return invalid("the progress key %q lies inside the table; choose a key that does not begin with %q", m.progress, prefix)
 	}
 	return checkPrefixEnd("Migrate", m.records.Prefix)
@@ -268,6 +270,9 @@ func (m *migration[T]) alone(ctx context.Context, key, reached string) error {
 		if err == nil && !lost {
 			err = m.rewrite(tx, key)
 		}
+		if err == nil && m.reached == "" {
+			err = tx.Set(m.ownerKey(), m.owner())
+		}
 		if err != nil {
 			return err
 		}
@@ -288,7 +293,7 @@ func (m *migration[T]) rewrite(tx *Tx, keys ...string) error {
 		if err != nil {
 			return err
 		}
-		if item.Key == "" {
+		if item.Key == "" || mayBeLock(item) {
 			continue
 		}
 		w, err := m.prepare(item)

@@ -42,8 +42,8 @@ func TestMigrateKeepsLeases(t *testing.T) {
 		must(t, kv.Table[user]{Store: s, Prefix: "users/"}.Migrate(t.Context(), "2", func(u user) user { return u }))
 		wantKeys(t, table.Find(t.Context(), "tag", kv.Key("migrated")), "0 1 2")
 		time.Sleep(7 * time.Second)
-		if left := contents(t, s); len(left) != 3 || left["1"] != "done" {
-			t.Errorf("want the list and two progress keys, got %q", left)
+		if left := contents(t, s); len(left) != 5 || left["1"] != "done" {
+			t.Errorf("want the list, and two progress keys with their owners, got %q", left)
 		}
 	})
 }
@@ -233,4 +233,45 @@ func TestMigrateInterrupted(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestMigrateRefusesTheProgressOfAnotherTable(t *testing.T) {
+	onBoth(t, func(t *testing.T, s kv.KV) {
+		ctx := t.Context()
+		for _, records := range []int{0, 1, 3} { // each has another first commit
+			tenant := fmt.Sprint("tenants/", records, "/")
+			own := users(kv.Sub(s, tenant))
+			load(t, own, records)
+			must(t, own.Migrate(ctx, "migrations/2", tagged))
+			whole := kv.Table[user]{Store: s, Prefix: tenant + "users/"}
+			must(t, whole.Migrate(ctx, tenant+"migrations/2", tagged))
+			wantTaggedOnce(t, own.Store)
+
+			for _, prefix := range []string{tenant + "orders/", tenant + "users/old/", "users/"} {
+				other := kv.Table[user]{Store: s, Prefix: prefix}
+				err := other.Migrate(ctx, tenant+"migrations/2", tagged)
+				if !errors.Is(err, kv.ErrInvalidArgument) || !strings.Contains(err.Error(), "another table") {
+					t.Errorf("with %d records, Migrate of %s returns %v", records, prefix, err)
+				}
+			}
+		}
+	})
+}
+
+func TestMigrateAcceptsProgressWithoutAnOwner(t *testing.T) {
+	onBoth(t, func(t *testing.T, s kv.KV) {
+		ctx := t.Context()
+		must(t, kv.Table[user]{Store: s, Prefix: "orders/"}.Migrate(ctx, "reused", tagged))
+		_, err := s.Delete(ctx, "reused")
+		must(t, err)
+		load(t, users(s), 3)
+		for _, key := range []string{"new", "reused"} { // as v0.11.0 writes them
+			_, err := s.Set(ctx, key, []byte("done"))
+			must(t, err)
+			must(t, users(s).Migrate(ctx, key, func(u user) user {
+				t.Errorf("the finished migration %q has run again", key)
+				return u
+			}))
+		}
+	})
 }

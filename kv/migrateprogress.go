@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -25,8 +26,37 @@ func (m *migration[T]) load(ctx context.Context, atLeast Revision) error {
 	if item.Key != "" && value != migratedAll && !strings.HasPrefix(value, migratedUpTo) {
 		return invalid("the progress key %q holds other data; choose a key that nothing else uses", m.progress)
 	}
+	if item.Key != "" && m.reached == "" {
+		if err := m.checkOwner(ctx, item); err != nil {
+			return err
+		}
+	}
 	m.moveTo(value, max(atLeast, item.ModRevision))
 	return nil
+}
+
+// ownerKey records which table has created the progress key. The progress key itself cannot, because
+// v0.11.0 refuses any other value there.
+func (m *migration[T]) ownerKey() string { return m.progress + "\x00" }
+
+// owner returns the value of ownerKey: the table's prefix and the progress key, without their common
+// beginning. So the value is the same through any Sub that has both.
+func (m *migration[T]) owner() []byte {
+	table, progress := m.records.Prefix, m.progress
+	for table != "" && progress != "" && table[0] == progress[0] {
+		table, progress = table[1:], progress[1:]
+	}
+	return []byte(table + " for " + progress)
+}
+
+// checkOwner refuses the progress of another table. An owner that is older than the progress key
+// belongs to one that has been deleted. The progress of v0.11.0 has no owner.
+func (m *migration[T]) checkOwner(ctx context.Context, progress Item) error {
+	owner, err := optional(m.records.Store.Get(ctx, m.ownerKey(), AtLeast(progress.ModRevision)))
+	if owner.ModRevision < progress.CreateRevision || bytes.Equal(owner.Value, m.owner()) {
+		return err
+	}
+	return invalid("the progress key %q belongs to another table; give the table %q a key of its own", m.progress, m.records.Prefix)
 }
 
 func (m *migration[T]) moveTo(reached string, rev Revision) {
@@ -49,6 +79,9 @@ func (m *migration[T]) rest() Range {
 func (m *migration[T]) commit(ctx context.Context, txn Txn, reached string) (TxnResult, error) {
 	txn.If = append(txn.If, m.unmoved)
 	txn.Then = append(txn.Then, SetOp(m.progress, []byte(reached)))
+	if m.reached == "" {
+		txn.Then = append(txn.Then, SetOp(m.ownerKey(), m.owner()))
+	}
 	res, err := commitOrConflict(ctx, m.records.Store, txn)
 	return res, m.advance(ctx, reached, res.Revision, err)
 }

@@ -3,6 +3,7 @@ package kv_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -75,6 +76,21 @@ func TestMirrorStaysCurrentAtMaxWatches(t *testing.T) {
 		must(t, m.Await(ctx, rev))
 		if e, err := m.Get("k"); e.Value != "v" {
 			t.Errorf(`Get(k) on a mirror beyond MaxWatches = %v, %v, want "v"`, e, err)
+		}
+	})
+}
+
+func TestMirrorReportsEachUndecodableValue(t *testing.T) {
+	onBoth(t, func(t *testing.T, s kv.KV) {
+		for key, value := range map[string]string{"good": `"safe"`, "mode": "safe", "size": "7"} {
+			_, err := s.Set(t.Context(), "config/"+key, []byte(value))
+			must(t, err)
+		}
+		mirror, err := kv.Table[string]{Store: s, Prefix: "config/"}.Mirror(t.Context())
+		must(t, err)
+		all, _, err := mirror.All()
+		if len(all) != 1 || !errors.Is(err, kv.ErrUndecodable) || !strings.Contains(err.Error(), `"mode"`) || !strings.Contains(err.Error(), `"size"`) {
+			t.Errorf("All returns %v and %v", all, err)
 		}
 	})
 }

@@ -1,6 +1,9 @@
 package kv
 
-import "strconv"
+import (
+	"fmt"
+	"strconv"
+)
 
 // This file has the counters of an Update.
 
@@ -26,7 +29,7 @@ func (t *Tx) Add(key string, delta int64, opts ...SetOption) (int64, error) {
 // Increment adds delta to the number stored under key when the transaction commits. It has the rules
 // and options of Adder.Add. It does not read the key, so concurrent Updates do not conflict over it.
 // If the stored value is no number or the sum is too large, Update returns ErrNotInteger or
-// ErrOverflow, and has no effect.
+// ErrOverflow with the key, and has no effect.
 //
 // Several Increments of a key add up, and a later Set or Delete replaces them. After a Set or Delete,
 // Increment changes the pending value, and returns those errors itself.
@@ -75,9 +78,9 @@ func addTo(get func(string) (Item, error), key string, delta int64) (Item, int64
 	item, err := optional(get(key))
 	n, _ := strconv.ParseInt(string(item.Value), 10, 64)
 	if item.Key != "" && strconv.FormatInt(n, 10) != string(item.Value) { // also if ParseInt has failed
-		err = ErrNotInteger
+		err = fmt.Errorf("key %.100q: %w", key, ErrNotInteger)
 	} else if overflows(n, delta) {
-		err = ErrOverflow
+		err = fmt.Errorf("key %.100q: %w", key, ErrOverflow)
 	}
 	return item, n + delta, txError(err)
 }

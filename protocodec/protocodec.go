@@ -10,20 +10,23 @@ import (
 	"reflect"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/dynamicpb"
 )
 
 // Codec is a kv.Codec for pointers to generated messages. It uses protobuf's binary format, and keeps
 // unknown fields. So an older release of your program does not erase the fields of a newer one.
 type Codec struct{}
 
-// Marshal encodes a message. It refuses a nil pointer, which would come back as an empty message.
+// Marshal encodes a message. It refuses a nil pointer, which would come back as an empty message,
+// and a dynamic message, which would not come back at all.
 //
 // Within one build of a program, a message always gives the same bytes, even if it has maps. So Migrate
 // can skip unchanged records.
 func (Codec) Marshal(v any) ([]byte, error) {
 	m, ok := v.(proto.Message)
-	if !ok || !m.ProtoReflect().IsValid() {
-		return nil, fmt.Errorf("protocodec: the %T is nil, or is not a pointer to a protobuf message", v)
+	_, dynamic := v.(*dynamicpb.Message)
+	if !ok || dynamic || !m.ProtoReflect().IsValid() {
+		return nil, fmt.Errorf("protocodec: the %T is nil, or is not a pointer to a generated protobuf message", v)
 	}
 	return proto.MarshalOptions{Deterministic: true}.Marshal(m)
 }

@@ -156,6 +156,24 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
+func TestWriteRefusesWhatCannotBeRead(t *testing.T) {
+	eachWay(t, func(t *testing.T, s kv.Store, codec kv.Codec) {
+		ctx := t.Context()
+		message := structpb.NewStringValue("paid")
+		dynamic := dynamicpb.NewMessage(message.ProtoReflect().Descriptor())
+		for name, err := range map[string]error{
+			"table of an interface": errOf(kv.Table[proto.Message]{Store: s, Prefix: "a/", Codec: codec}.Set(ctx, "k", message)),
+			"table of any":          errOf(kv.Table[any]{Store: s, Prefix: "b/", Codec: codec}.Set(ctx, "k", message)),
+			"dynamic message":       errOf(kv.Table[*dynamicpb.Message]{Store: s, Prefix: "c/", Codec: codec}.Set(ctx, "k", dynamic)),
+			"queue of an interface": errOf(queue.Queue[proto.Message]{Store: s, Prefix: "d/", Codec: codec}.Enqueue(ctx, message)),
+		} {
+			if !errors.Is(err, kv.ErrInvalidArgument) {
+				t.Errorf("%s: the write returns %v", name, err)
+			}
+		}
+	})
+}
+
 func TestEncryptedValueIsNoMessage(t *testing.T) {
 	cipher, err := encrypt.New("uQ3vN8xK2mR7wT5yB9cF4hJ6pL1sD0gZ")
 	must(t, err)

@@ -113,6 +113,9 @@ func Update(ctx context.Context, s Store, turns *Turns, limits kv.TxLimits, fn f
 			if errors.Is(err, kv.ErrLeaseNotFound) && held.retire() {
 				break // like a conflict
 			}
+			if badSum(err) {
+				err = s.nameCounter(ctx, txn, err)
+			}
 			if err != nil && !(errors.Is(err, kv.ErrResultDropped) && res.Revision > 0) {
 				if e, ok := errors.AsType[*kv.Error](err); ok {
 					e.Op = "Update"
