@@ -8,7 +8,7 @@ import (
 	"github.com/replkv/replkv/replkvtest"
 )
 
-// TestMigrateRewritesEncryptedValues protects the replacement of a key, whose function changes nothing.
+// TestMigrateRewritesEncryptedValues protects programs that replace a key with Migrate, and a function that changes nothing.
 func TestMigrateRewritesEncryptedValues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()

@@ -2,7 +2,6 @@ package encrypt_test
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
@@ -56,7 +55,7 @@ func TestStepsLeaveNothingBehind(t *testing.T) {
 		}
 		p.tokens.Indexes = indexes[:1]
 		p.serve(t)
-		for i, step := range [][2]string{{"plain", oldKey}, {oldKey, newKey}} {
+		for _, step := range [][2]string{{"plain", oldKey}, {oldKey, newKey}} {
 			from, to := step[0], step[1]
 			record, err := db.Get(ctx, "tokens/0")
 			must(t, err)
@@ -65,10 +64,7 @@ func TestStepsLeaveNothingBehind(t *testing.T) {
 			}
 			p.rollOut(t, from, to)
 			p.rollOut(t, to, from)
-			for _, prefix := range []string{"tokens/", "mail/values/"} {
-				raw := kv.Table[json.RawMessage]{Store: db, Prefix: prefix, Codec: p.tokens.Codec}
-				must(t, raw.Migrate(ctx, fmt.Sprint("migrations/", prefix, i), func(m json.RawMessage) json.RawMessage { return m }))
-			}
+			must(t, p.tokens.Reencrypt(ctx), p.mail.Reencrypt(ctx))
 			must(t, p.tokens.Build(ctx))
 			p.rollOut(t, to)
 			wantOnly(t, db, with(t, to))

@@ -14,6 +14,12 @@ const Magic = "\xffRKE"
 // Is reports whether a value is encrypted.
 func Is(value []byte) bool { return bytes.HasPrefix(value, []byte(Magic)) }
 
+// Resealer is a codec of package encrypt.
+type Resealer interface {
+	// Reseal returns a stored value as the first key encrypts it, or nil if it has that key already.
+	Reseal(stored []byte) ([]byte, error)
+}
+
 // Describe returns what to show in place of an encrypted value.
 func Describe(value []byte) string { return fmt.Sprintf("(encrypted, %d bytes)", len(value)) }
 
