@@ -65,7 +65,32 @@ func TestRenewTokenBesideASlowRequest(t *testing.T) {
 	}
 }
 
-// This is the README's way to end a login in Iterate.
+func TestIterateActsOnTheListedSession(t *testing.T) {
+	for _, hash := range []bool{false, true} {
+		t.Run(fmt.Sprint("hashed ", hash), func(t *testing.T) {
+			withLogin(t, hash, func(t *testing.T, m *scs.SessionManager, token string, load func(string) context.Context) {
+				var stored string
+				check(t, m.Iterate(t.Context(), func(ctx context.Context) error {
+					stored = m.Token(ctx)
+					m.Put(ctx, "user", "guest")
+					_, _, err := m.Commit(ctx)
+					return err
+				}))
+				if user := m.GetString(load(token), "user"); user != "guest" {
+					t.Errorf("after Commit, the user is %q", user)
+				}
+				if hash && m.Exists(load(stored), "user") {
+					t.Error("the stored key works as a cookie")
+				}
+				check(t, m.Iterate(t.Context(), m.Destroy))
+				if m.Exists(load(token), "user") {
+					t.Error("after Destroy, the login goes on")
+				}
+			})
+		})
+	}
+}
+
 func TestLogoutInIterate(t *testing.T) {
 	for _, hash := range []bool{false, true} {
 		t.Run(fmt.Sprint("hashed ", hash), func(t *testing.T) {
