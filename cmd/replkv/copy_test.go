@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/replkv/replkv"
+	"github.com/replkv/replkv/concurrency"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/queue"
 )
@@ -93,10 +95,11 @@ func TestCopyRefusesDangerousPrefixes(t *testing.T) {
 	setKeys(t, db, "new", "t/1/b", "t/2/a")
 	for _, source := range [][]string{history, backup} {
 		for cause, args := range map[string][]string{
-			"--delete needs prefixes":       {"--delete"},
-			`got ""`:                        {"", "--delete"},
-			`got "t/1"`:                     {"t/1", "--delete"},
-			"one of the prefixes is empty":  {"t/1/", ""},
+			"an empty prefix":               {"--delete"},
+			"would match every key":         {"", "--delete"},
+			"with --delete":                 {"*", "--delete"},
+			`"t/1" would also cover`:        {"t/1", "--delete"},
+			"beside other prefixes":         {"t/1/", ""},
 			`no key with the prefix "t/2/"`: {"t/1/", "t/2/", "--delete", "--force"},
 		} {
 			changesNothing(t, db, exitUsage, cause, slices.Concat([]string{"copy"}, args, source, flags)...)
@@ -160,6 +163,58 @@ func TestCopyDeletesIndexedRecords(t *testing.T) {
 				t.Errorf("after %q, the index counts %d records, %v; want 1", args, n, err)
 			}
 		}
+	}
+}
+
+func TestCopyAndImportLeaveLocksAlone(t *testing.T) {
+	t.Parallel()
+	db, flags := reachableStore(t)
+	ctx := t.Context()
+	session, err := concurrency.NewSession(ctx, db, time.Hour)
+	succeeds(t, err)
+	defer session.Close(ctx)
+	elect := func(name string) *concurrency.Election {
+		e := concurrency.NewElection(session, name)
+		_, err := e.Campaign(ctx, []byte("10.0.0.1:80"))
+		succeeds(t, err)
+		return e
+	}
+	setKeys(t, db, "old", "t/order")
+	released := []*concurrency.Election{elect("t/billing"), elect("t/a/workers")} // a queue's worker has such a key, too
+	history, backup := presentSources(t, db)
+	export := tempFile(t, call(t, 0, "", append([]string{"export", "t/"}, flags...)...))
+	for _, e := range released {
+		succeeds(t, e.Resign(ctx))
+	}
+	elect("t/report")
+	elect("t/b/workers")
+	name := fmt.Sprintf("/%016x", session.Lease())
+	for _, args := range [][]string{
+		{"import", export},
+		slices.Concat([]string{"copy", "t/", "--delete"}, history),
+		slices.Concat([]string{"copy", "t/", "--delete", "--force"}, backup),
+	} {
+		call(t, 0, "1 keys written, 2 left out because they belong to locks", append(args, flags...)...)
+		wantValues(t, db, map[string]string{"t/order": "old", "t/report" + name: "10.0.0.1:80", "t/b/workers" + name: "10.0.0.1:80"})
+	}
+}
+
+func TestCopyKeepsTheWorkerOfARunningJob(t *testing.T) {
+	t.Parallel()
+	db, flags := reachableStore(t)
+	mails := queue.Queue[string]{Store: db, Prefix: "t/mails/"}
+	_, err := mails.Enqueue(t.Context(), "old")
+	succeeds(t, err)
+	var backup []string
+	first, stop := context.WithCancel(t.Context())
+	mails.Work(first, 1, func(context.Context, *queue.Job[string]) error {
+		defer stop()
+		_, backup = presentSources(t, db)
+		return nil
+	})
+	call(t, 0, "", slices.Concat([]string{"copy", "t/"}, backup, flags)...)
+	if n, err := db.Count(t.Context(), kv.Prefix("t/mails/workers/")); n != 1 || err != nil {
+		t.Errorf("the queue has %d workers, want the one that ran the job: %v", n, err)
 	}
 }
 

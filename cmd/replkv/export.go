@@ -23,13 +23,16 @@ func (a *app) exportCommand() *cobra.Command {
 Keys with a lease also have "ttl", the seconds that are left, "wholeTtlMs", "leaseKind" ("ttl" or "grant"),
 "leaseText" and "cluster". The export must end before the cluster compacts that revision (serve --history).
 A key with a lease is left out if it has expired or was deleted since. If a write has ended its lease
-instead, the key is printed with its value at the revision, and with the lease that it has now, if any.`,
+instead, the key is printed with its value at the revision, and with the lease that it has now, if any.` + prefixHelp,
 		Example: "  replkv export > data.jsonl\n  replkv export jobs/ --revision 1200"},
 		func(ctx context.Context, db readable, args []string) error {
+			prefix, err := wholePrefix("the prefix", append(args, "")[0])
+			if err != nil {
+				return err
+			}
 			buffered := bufio.NewWriterSize(a.out, 256<<10)
 			out, shown := &app{out: buffered}, a.progress("export", 0)
 			defer shown.done()
-			prefix := append(args, "")[0]
 			origin := db.origin(ctx)
 			n, expired := 0, 0
 			opts := []kv.ScanOption{kv.AtRevision(kv.Revision(revision))}

@@ -30,8 +30,8 @@ var habits = map[string][]string{
 	"restore FILE":          {"snapshot restore"},
 	"verify FILE":           {"snapshot status", "snapshot inspect"},
 
-	"set KEY VALUE --if-absent":                  {"setnx"},
-	"export KEY, which shows the remaining time": {"ttl", "pttl", "lease timetolive"},
+	"set KEY VALUE --if-absent":                     {"setnx"},
+	"export 'KEY*', which shows the remaining time": {"ttl", "pttl", "lease timetolive"},
 }
 
 // ourCommand returns the command for the first of the spellings that is a habit, or "".

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/replkv/replkv/cmd/replkv/internal/marking"
+	"github.com/replkv/replkv/cmd/replkv/internal/records"
 	"github.com/replkv/replkv/internal/base/sealed"
 	"github.com/replkv/replkv/kv"
 )
@@ -118,6 +119,53 @@ func checkEncryption(old oldValue, value []byte) error {
 			"make the change there, or give --force", line(old.key))
 	}
 	return nil
+}
+
+// checkKeys is how many keys checkRecords examines together.
+const checkKeys = 2000
+
+// checkRecords is like checkEncryption for a page of import or copy, as far as the caller may read its keys.
+func checkRecords(ctx context.Context, db kv.KV, page []records.Record) error {
+	var plain []string
+	for _, r := range page {
+		if !sealed.Is(r.Value) {
+			plain = append(plain, r.Key)
+		}
+	}
+	slices.Sort(plain)
+	for keys := range slices.Chunk(plain, checkKeys) {
+		if onlyPlain(ctx, db, kv.Between(keys[0], keys[len(keys)-1]+"\x00")) {
+			continue
+		}
+		old := oldValues{}
+		if err := old.read(ctx, db, keys); err != nil && !errors.Is(err, kv.ErrPermissionDenied) {
+			return err
+		}
+		for _, key := range keys {
+			if err := checkEncryption(old[key], nil); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// onlyPlain reports whether one comparison proves that r has no encrypted value. That works if r is empty,
+// or if all its values sort before sealed.Magic, as text does.
+func onlyPlain(ctx context.Context, db kv.KV, r kv.Range) bool {
+	below := kv.Compare{
+		Range:  r,
+		Target: kv.TargetValue,
+		Is:     kv.Less,
+		Value:  []byte(sealed.Magic),
+	}
+	empty := kv.Compare{
+		Range:  r,
+		Target: kv.TargetVersion,
+		Is:     kv.Equal,
+	}
+	res, err := db.Txn(ctx, kv.Txn{If: []kv.Compare{below}, Else: []kv.Op{kv.TxnOp(kv.Txn{If: []kv.Compare{empty}})}})
+	return err == nil && (res.Succeeded || res.Results[0].Txn.Succeeded)
 }
 
 // noteRemovedTTL is for a write without a TTL that has replaced old.

@@ -182,6 +182,9 @@ func TestPlainTextDoesNotReplaceEncryptedValue(t *testing.T) {
 	cipher, err := encrypt.New(secret.Generate())
 	succeeds(t, err)
 	encrypted := string(cipher.Encrypt([]byte("password")))
+	setKeys(t, db, "plain", "a", "k", "z")
+	history, backup := presentSources(t, db)
+	export := tempFile(t, call(t, 0, "", append([]string{"export"}, flags...)...))
 	for _, c := range []struct {
 		args []string
 		code int
@@ -194,6 +197,13 @@ func TestPlainTextDoesNotReplaceEncryptedValue(t *testing.T) {
 		{[]string{"txn", "set k plain"}, exitUsage, encrypted},
 		{[]string{"txn", "if absent k", "set k plain"}, exitConflict, encrypted},
 		{[]string{"txn", "set k plain", "--force"}, 0, "plain"},
+		{[]string{"import", export}, exitUsage, encrypted},
+		{[]string{"import", export, "--if-absent"}, 0, encrypted},
+		{[]string{"import", export, "--force"}, 0, "plain"},
+		{[]string{"import", tempFile(t, `{"key":"a","value":""} {"key":"z","value":""}`)}, 0, encrypted},
+		{append([]string{"copy"}, history...), exitUsage, encrypted},
+		{append([]string{"copy", "--dry-run"}, backup...), exitUsage, encrypted},
+		{append([]string{"copy", "--force"}, backup...), 0, "plain"},
 	} {
 		_, err := db.Set(t.Context(), "k", []byte(encrypted))
 		succeeds(t, err)

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -21,8 +23,9 @@ func meantQueue(ctx context.Context, db *cluster, name string, folders ...string
 	look := queueFolders
 	for _, prefix := range []string{name, name + "/", name + ":"} {
 		for _, folder := range look {
-			for _, err := range db.Scan(ctx, kv.Prefix(prefix+folder), kv.KeysOnly(), kv.Limit(1)) {
-				if !errors.Is(err, kv.ErrPermissionDenied) {
+			for item, err := range db.Scan(ctx, kv.Prefix(prefix+folder), kv.KeysOnly(), kv.Limit(1)) {
+				owner, _ := inventory.SplitQueueKey(item.Key)
+				if (err == nil && owner == prefix) || (err != nil && !errors.Is(err, kv.ErrPermissionDenied)) {
 					return prefix, true, err
 				}
 			}
@@ -30,6 +33,35 @@ func meantQueue(ctx context.Context, db *cluster, name string, folders ...string
 		look = folders
 	}
 	return name, false, nil
+}
+
+// idleFolders are the folders in which a queue without jobs, workers and pauses can have keys.
+var idleFolders = []string{"every/", "latest/", "moved/", "seen/", "turns/", "unique/"}
+
+// checkIdleQueue refuses a prefix that has keys, unless they can be those of a queue.
+func (a *app) checkIdleQueue(ctx context.Context, db *cluster, prefix string) error {
+	if strings.TrimRight(prefix, "/:") == prefix { // the separator is probably missing
+		return fmt.Errorf("queue %s has no jobs or workers; give its prefix in full, such as mails/: %w", line(prefix), kv.ErrNotFound)
+	}
+	for e, err := range kv.List(ctx, db, prefix, "/", kv.KeysOnly()) {
+		if err != nil {
+			return err
+		}
+		if slices.Contains(idleFolders, e.Key[len(prefix):]) {
+			continue
+		}
+		found, err := a.search(ctx, db, inventory.Search{Prefix: prefix, Queues: true})
+		var below []string
+		for _, q := range found.Queues {
+			below = append(below, line(q.Prefix))
+		}
+		if err != nil || slices.Contains(below, line(prefix)) { // its first job may have arrived just now
+			return err
+		}
+		return fmt.Errorf("%s is not a queue, but has other keys, such as %s; the queues below it are: %s: %w",
+			line(prefix), line(e.Key), cmp.Or(strings.Join(below, ", "), "none"), kv.ErrNotFound)
+	}
+	return nil
 }
 
 const queueNameHelp = "QUEUE may be mails for the prefix mails/, unless there is a queue with the exact prefix mails."
@@ -169,11 +201,12 @@ func (a *app) pauseCommand(verb, short string, all func(inventory.RawQueue, cont
 	group := cmd.Flags().String("group", "", verb+" only the jobs with this `KEY` of queue.Group")
 	return withClient(timeout, cmd, func(ctx context.Context, db *cluster, args []string) error {
 		prefix, exists, err := meantQueue(ctx, db, args[0], queueFolders...)
+		if err == nil && !exists {
+			err = a.checkIdleQueue(ctx, db, prefix)
+		}
 		switch {
 		case err != nil:
 			return err
-		case !exists && strings.TrimRight(prefix, "/:") == prefix: // the separator is probably missing
-			return fmt.Errorf("queue %s has no jobs or workers; give its prefix in full, such as mails/: %w", line(prefix), kv.ErrNotFound)
 		case cmd.Flags().Changed("group"): // an empty key is an error, and must not stand for the whole queue
 			err = one(inventory.QueueAt(db.Client, prefix), ctx, *group)
 		default:

@@ -149,3 +149,20 @@ func TestCopiedGroupKeepsItsOrder(t *testing.T) {
 		t.Errorf("an import that has left out a turn exits with %d, and says %.300s", code, out)
 	}
 }
+
+func TestPauseRefusesWhatIsNoQueue(t *testing.T) {
+	t.Parallel()
+	db, flags := reachableStore(t)
+	for _, prefix := range []string{"t/42/hooks/", "t/42/mails/"} {
+		_, err := queue.Queue[string]{Store: db, Prefix: prefix}.Enqueue(t.Context(), "job")
+		succeeds(t, err)
+	}
+	setKeys(t, db, "x", "t/42/orders/1", "t/42/workers/ann", "t/42/idle/seen/1")
+	for _, verb := range []string{"pause", "resume"} {
+		changesNothing(t, db, exitNotFound, "are: t/42/hooks/, t/42/mails/", append([]string{"queue", verb, "t/42/"}, flags...)...)
+		changesNothing(t, db, exitNotFound, "are: none", append([]string{"queue", verb, "t/42/orders/"}, flags...)...)
+	}
+	for _, prefix := range []string{"t/42/mails/", "t/42/idle/", "t/42/new/"} {
+		call(t, 0, "yes", append([]string{"queue", "pause", prefix}, flags...)...)
+	}
+}

@@ -66,6 +66,15 @@ func SplitQueueKey(key string) (prefix, kind string) {
 	return cutKind(folder, deadKeys, valueKeys, hintKeys)
 }
 
+// WorkerOf returns the key of the worker that runs a job. ok is false unless key is that of a running job.
+func WorkerOf(key string) (worker string, ok bool) {
+	prefix, kind := SplitQueueKey(key)
+	if kind != runningKeys {
+		return "", false
+	}
+	return prefix + workerKeys + key[len(prefix+kind):][:workerLength], true
+}
+
 // cutName returns the folder of a key, if exactly n valid bytes follow the key's last slash.
 func cutName(key string, n int, valid func(byte) bool) (folder string, ok bool) {
 	start := len(key) - n

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/replkv/replkv/internal/base/lockkey"
 	"github.com/replkv/replkv/internal/cli"
 	"github.com/replkv/replkv/internal/inventory"
 	"github.com/replkv/replkv/internal/kvimpl"
@@ -94,7 +95,7 @@ func (c *Copier) prune(ctx context.Context, r kv.Range) error {
 				return err
 			}
 			// A pause may be what keeps the workers away from a queue that is half restored.
-			if _, kind := inventory.SplitQueueKey(item.Key); kept.Key != item.Key && kind != inventory.PausedKeys {
+			if _, kind := inventory.SplitQueueKey(item.Key); kept.Key != item.Key && kind != inventory.PausedKeys && !lockkey.Is(item.Key, item.Lease) {
 				surplus = append(surplus, item.Key)
 			}
 		}

@@ -23,6 +23,7 @@ type Counts struct {
 	Expired int64 `json:"expired"` // left out because their lease has ended
 	// OfIndexes counts the keys that were left out because they belong to indexes that exist.
 	OfIndexes int64 `json:"ofIndexes,omitempty"`
+	Locks     int64 `json:"locks,omitempty"`   // left out because they belong to locks or elections
 	Deleted   int64 `json:"deleted,omitempty"` // because of --delete
 }
 
@@ -38,6 +39,7 @@ func (c Counts) String() string {
 	add(c.Existed, "left alone because they exist")
 	add(c.Expired, "left out because their lease has ended")
 	add(c.OfIndexes, "left out because they belong to indexes that exist")
+	add(c.Locks, "left out because they belong to locks")
 	return text
 }
 
@@ -58,6 +60,8 @@ type Loader struct {
 	Force    bool         // write the records of indexed tables that cannot be marked
 	Notes    io.Writer    // receives notices for the user
 	Progress func(Counts) // called after each page of records; may be nil
+	// Check, if it is set, may refuse a page of records before any of them is written.
+	Check func(context.Context, kv.KV, []Record) error
 	// DryRun, if it is set, receives each "put" and "delete" in place of the cluster, which is only read.
 	DryRun func(event, key string)
 
@@ -67,6 +71,8 @@ type Loader struct {
 	store  *marking.Store // DB, for the writes
 	leases loadedLeases
 	drift  drift
+
+	busyWorkers map[string]bool // see isLock
 }
 
 // A page of records is written while the next one is read.
@@ -121,6 +127,7 @@ func readPages(ctx context.Context, records iter.Seq2[Record, error], pages chan
 // stop early without an error, so the caller must check ctx.
 func (l *Loader) Load(ctx context.Context, records iter.Seq2[Record, error]) error {
 	l.store = marking.New(l.DB, l.Rights, l.Force)
+	l.busyWorkers = map[string]bool{}
 	l.leases = loadedLeases{began: time.Now()}
 	defer l.leases.targets.close()
 	reading, cancel := context.WithCancel(ctx)
@@ -176,9 +183,17 @@ func (l *Loader) findTables(ctx context.Context, records []Record) ([]Record, er
 
 // write writes a page.
 func (l *Loader) write(ctx context.Context, records []Record) error {
+	all := len(records)
+	records = slices.DeleteFunc(records, l.isLock)
+	l.counts.Locks += int64(all - len(records))
 	records, err := l.findTables(ctx, records)
 	if err != nil {
 		return err
+	}
+	if l.Check != nil {
+		if err := l.Check(ctx, l.DB, records); err != nil {
+			return fmt.Errorf("%w; everything before %v is done", err, records[0])
+		}
 	}
 	leases, usable, failed := l.prepareLeases(ctx, records)
 	records = slices.DeleteFunc(records[:usable], func(r Record) bool { return r.lease != 0 && leases[r.lease].needless })
