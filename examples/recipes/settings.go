@@ -35,8 +35,8 @@ func Follow(ctx context.Context, db replkv.KV, file string, use func(settings ma
 	}
 	for {
 		settings, changed, err := mirror.All()
-		if errors.Is(err, replkv.ErrUndecodable) { // the error names the key
-			slog.Warn("cannot decrypt a setting; keeping the last complete settings", "err", err)
+		if errors.Is(err, replkv.ErrUndecodable) { // the error names the keys
+			slog.Warn("cannot read a setting; keeping the last complete settings", "err", err)
 			<-changed
 			continue
 		}
