@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/replkv/replkv/internal/base/walk"
-	"github.com/replkv/replkv/internal/command"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -22,6 +21,10 @@ import (
 // lock needs the same right. A read that fails proves nothing, and ends no session.
 
 var errRestored = errors.New("the store has been restored to an earlier state")
+
+// restoreJump is a rise of the revision that only a restore causes. A restored store goes on at least 10^12
+// above its data, which may lack the latest writes. A million writes a second would need six days for this rise.
+const restoreJump = 500_000_000_000
 
 // verifyKeys is how many keys one Txn reads.
 const verifyKeys = 1000
@@ -59,8 +62,7 @@ func (s *Session) verifyPart(ctx context.Context, places []*place, before kv.Rev
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// A restore goes on BootstrapGap above its data, which lacks the latest revisions.
-	if res.Revision < before || res.Revision-before > command.BootstrapGap/2 {
+	if res.Revision < before || res.Revision-before > restoreJump {
 		s.end(errRestored)
 	}
 	s.revision = max(s.revision, res.Revision)

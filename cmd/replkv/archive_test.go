@@ -79,7 +79,7 @@ func TestArchive(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, from := range []string{"--revision " + good, "--from all.age --identity key0", "--from archive --identity key0 --at " + reached.Time} {
-		s.run(0, "del --prefix jobs/l")
+		s.run(0, "del --prefix jobs/l*")
 		s.run(0, "del jobs/empty")
 		s.run(0, "copy jobs/ --if-absent "+from, "3 keys written, 2 left alone")
 		s.wantUnusual()
@@ -90,7 +90,7 @@ func TestArchive(t *testing.T) {
 	s.run(0, "import brief.jsonl")
 	brief := strings.TrimSpace(s.run(0, "set other 1"))
 	s.run(0, "del brief") // which ends its lease
-	if out := s.run(0, "export brief --revision "+brief); out != "1 keys left out because their lease has ended\n" {
+	if out := s.run(0, "export brief* --revision "+brief); out != "1 keys left out because their lease has ended\n" {
 		t.Errorf("the export of a key without a lease is %q", out)
 	}
 	s.run(0, "restore archive --dir next --identity key0", "gone for good, continue its archive: add --archive ./archive --encrypt-to")
@@ -142,8 +142,8 @@ func TestBranches(t *testing.T) {
 			t.Fatal(err)
 		}
 		if names = append(names, report.Archive.Timeline); name == "second" {
-			s.run(0, "copy first --from archive --timeline "+names[0], "1 keys written")
-			if out := s.run(0, "export first", `"lease":`); strings.Contains(out, `"lease":77,`) {
+			s.run(0, "copy first* --from archive --timeline "+names[0], "1 keys written")
+			if out := s.run(0, "export first*", `"lease":`); strings.Contains(out, `"lease":77,`) {
 				t.Errorf("the key has joined another cluster's lease: %s", out)
 			}
 		}

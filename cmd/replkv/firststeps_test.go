@@ -145,7 +145,7 @@ func TestStoppedStoreAnswersLikeRunningOne(t *testing.T) {
 	s.run(0, "import rows")
 	s.run(0, "set k new")
 	s.run(0, "set brief v --ttl 1h")
-	if out := s.run(0, "export k"); strings.Contains(out, "ttl") {
+	if out := s.run(0, "export k*"); strings.Contains(out, "ttl") {
 		t.Errorf("set has used REPLKV_TTL: %s", out)
 	}
 	if out := s.run(3, "set k v --ttl 9000h"); strings.Count(out, "replkv:") != 1 || strings.Count(out, "Set:") != 1 {
@@ -161,7 +161,7 @@ func TestStoppedStoreAnswersLikeRunningOne(t *testing.T) {
 			t.Errorf("%s: got %.200q, want %.200q", line, got, out)
 		}
 	}
-	s.run(0, "export brief --dir data", `"ttl":3`)
+	s.run(0, "export brief* --dir data", `"ttl":3`)
 	s.run(0, "backup all.backup --dir data", "good")
 }
 

@@ -93,9 +93,9 @@ func TestWritesKeepLookupsRight(t *testing.T) {
 			{[]string{"del", "shop/users/ann"}, exitNotFound},
 			{[]string{"copy", "shop/users/", "--revision", fmt.Sprint(revision), "--if-absent"}, 0},
 			{[]string{"txn", "if exists shop/x", "set shop/users/cy 1", "else", "set shop/users/di 1", "del shop/users/bob"}, exitConflict},
-			{[]string{"txn", "del --prefix shop/users/d", "add shop/users/cy 5", "get shop/users/cy"}, 0},
+			{[]string{"txn", "del --prefix shop/users/d*", "add shop/users/cy 5", "get shop/users/cy"}, 0},
 			{[]string{"import", tempFile(t, `{"key":"shop/users/fay","value":"7","ttl":60} {"key":"shop/users/cy","value":"8"}`)}, 0},
-			{[]string{"del", "--prefix", "shop/us"}, 0},
+			{[]string{"del", "--prefix", "shop/us*"}, 0},
 		} {
 			if out := call(t, c.code, "", append(c.args, flags...)...); strings.Contains(out, "warning") {
 				t.Errorf("%q prints %q", c.args, out)
@@ -130,7 +130,7 @@ func TestUniqueIndexNeedsForce(t *testing.T) {
 		{"import", tempFile(t, `{"key":"shop/users/eve","value":"5","ttl":60}`)},
 		{"del", "shop/users/ann"},
 		{"import", rows},
-		{"del", "--prefix", "shop/u"},
+		{"del", "--prefix", "shop/u*"},
 	} {
 		before, err := db.Revision(t.Context())
 		succeeds(t, err)

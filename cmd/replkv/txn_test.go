@@ -20,7 +20,7 @@ func TestTxn(t *testing.T) {
 		{"comparisons", `if exists a;if value a = "1 2";if revision a < 3;if version a != 2;ls ` + "``", "", 0, "then\t2\na\t1 2\nb\tx\n"},
 		{"json", "--json;-o;json", `[["get", "a"], ["del", "b"]]`, 0,
 			`{"succeeded":true,"revision":3,"results":[{"items":[{"key":"a","value":"1 2","revision":2,"version":1}],"count":1},{"count":1}]}`},
-		{"prefix", "del --prefix a", "", 0, "then\t4\n"},
+		{"prefix", "del --prefix a*", "", 0, "then\t4\n"},
 		{"add", "add n -2;set o 1", "", 0, "then\t5\nn\t-2\n"},
 		{"add in json", "add n 2;-o;json", "", 0, `"results":[{"count":0,"sum":0}]`},
 		{"unquoted", "", "set a 1\nset a 2 3", 3, "line 2: invalid operation \"set a 2 3\""},

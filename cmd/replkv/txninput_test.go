@@ -27,7 +27,7 @@ func TestTxnSpellings(t *testing.T) {
 		"set k \"Zo\xeb M\"": set("Zo\xeb M"), "set k it's": set("it's"), `set k {"a":1}`: set(`{"a":1}`), `set k 5"`: set(`5"`), "set\u00a0k\u00a01": set("1"),
 		"set k #fff": set("#fff"), "set k #fff # it's white": set("#fff"), `[["set", "k", 1.50]]`: set("1.50"), `[["set", "k", "\\ud800\ud83d\ude00"]]`: set(`\ud800😀`),
 		"IF Version k == 7\rthen\rSET k 1": guarded, "set k 1\nif version k = 7": guarded, `[["if", "version", "k", "=", 7], ["set", "k", "1"]]`: guarded,
-		"del --prefix #tag": {Then: []kv.Op{kv.DeleteOp(kv.Prefix("#tag"))}},
+		"del --prefix #tag*": {Then: []kv.Op{kv.DeleteOp(kv.Prefix("#tag"))}},
 	} {
 		if got, err := txnOf(stdin); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%q: got %+v, %v, want %+v", stdin, got, err, want)

@@ -93,7 +93,7 @@ func TestHintsLeaveStdoutAlone(t *testing.T) {
 		{"ls none/", "", ""},
 		{"ls ap*", "", `"ap"`},
 		{"ls -d / a??/", "", `"a"`},
-		{"export ap*", "", `"ap"`},
+		{"export a*p/", "", `"a"`},
 	} {
 		var stdout, stderr strings.Builder
 		code := run(t.Context(), append(strings.Fields(c.line), flags...), strings.NewReader("stdin"), &stdout, &stderr)

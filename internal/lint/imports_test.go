@@ -121,7 +121,7 @@ var importRules = []importRule{
 	},
 	{
 		why: "locks and elections must work with the embedded store and with package client",
-		in:  []string{"concurrency"}, only: []string{"std", "./kv", "./concurrency", "./internal/base/retry"},
+		in:  []string{"concurrency"}, only: []string{"std", "./kv", "./concurrency", "./internal/base/lockkey", "./internal/base/retry", "./internal/base/walk"},
 	},
 	{
 		why: "queues must work with the embedded store and with package client",
