@@ -57,13 +57,14 @@ func (p *place) isOwner() kv.Compare {
 	return kv.Compare{Range: kv.Key(p.key), Target: kv.TargetCreateRevision, Is: kv.Equal, Number: p.owner.Load()}
 }
 
-func (p *place) created(at kv.Revision) {
+// created records the key's CreateRevision, or 0, which the store has reported at the revision now.
+func (p *place) created(at, now kv.Revision) {
 	p.owner.Store(int64(at))
 	p.mod.Store(int64(at))
 	p.s.mu.Lock()
 	defer p.s.mu.Unlock()
 	p.s.latest = p
-	p.s.revision = cmp.Or(p.s.revision, at)
+	p.s.revision = cmp.Or(p.s.revision, now)
 }
 
 // enter writes the key. The same transaction finds out whether that is the only one, so a free lock needs no read.
@@ -80,7 +81,7 @@ func (p *place) enter(ctx context.Context, value []byte) error {
 		})
 		switch {
 		case res.Succeeded && (err == nil || errors.Is(err, kv.ErrResultDropped) && res.Revision > 0):
-			p.created(res.Revision)
+			p.created(res.Revision, res.Revision)
 			p.first = len(res.Results) == 2 && len(res.Results[1].Items) == 1 && !res.Results[1].More
 			return nil
 		case err == nil:
@@ -113,7 +114,7 @@ func (p *place) refused(res kv.TxnResult) (entered *kv.Item, err error) {
 		if !p.doubt {
 			return nil, fmt.Errorf("%w: key %q exists but was not written by this session", kv.ErrConflict, p.key)
 		}
-		p.created(there[0].CreateRevision)
+		p.created(there[0].CreateRevision, res.Revision)
 		return &there[0], nil
 	}
 	p.gateRev = 0
@@ -271,7 +272,7 @@ func (p *place) shut(ctx context.Context) error {
 		created = there[0].CreateRevision
 	}
 	p.doubt = false
-	p.created(created)
+	p.created(created, res.Revision)
 	return nil
 }
 

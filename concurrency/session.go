@@ -49,8 +49,8 @@ type Session struct {
 	// places contains the session's place in each queue. Invariant: the session has at most one place
 	// per name, so that it never waits for itself.
 	places map[string]*place
-	// latest is the place that has entered its queue last, or nil. revision is that of the first place,
-	// until verify has seen a newer one.
+	// latest is the place that has entered its queue last, or nil. revision is the store's at the time
+	// of the first place, until verify has seen a newer one.
 	latest   *place
 	revision kv.Revision
 }

@@ -130,6 +130,15 @@ func (s *replaceable) Txn(ctx context.Context, txn kv.Txn) (kv.TxnResult, error)
 	return s.db.Load().Txn(ctx, txn)
 }
 
+func restore(t *testing.T, backup *bytes.Buffer) *replkv.DB {
+	cfg := replkv.Config{Dir: t.TempDir()}
+	succeed(t, errOf(replkv.Restore(t.Context(), cfg, backup)))
+	db, err := replkv.Open(cfg)
+	succeed(t, err)
+	t.Cleanup(func() { succeed(t, db.Close()) })
+	return db
+}
+
 func TestRestoreEndsSessionsWithLocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
@@ -144,11 +153,7 @@ func TestRestoreEndsSessionsWithLocks(t *testing.T) {
 		unlock(t, billing)
 		lock(t, concurrency.NewMutex(taken, "report"))
 
-		cfg := replkv.Config{Dir: t.TempDir()}
-		succeed(t, errOf(replkv.Restore(ctx, cfg, &backup)))
-		restored, err := replkv.Open(cfg)
-		succeed(t, err)
-		t.Cleanup(func() { succeed(t, restored.Close()) })
+		restored := restore(t, &backup)
 		store.db.Store(restored)
 		time.Sleep(concurrency.DefaultTTL / 3)
 		if released.Err() == nil || taken.Err() == nil || plain.Err() != nil {
@@ -158,5 +163,32 @@ func TestRestoreEndsSessionsWithLocks(t *testing.T) {
 		if left := keysOf(t, restored, "billing"); len(left) != 0 {
 			t.Errorf("the released lock still has the keys %q", left)
 		}
+	})
+}
+
+func TestEarlierRestoreEndsNoSession(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		old := replkvtest.Open(t)
+		dead := newSession(t, old, 0)
+		token := lock(t, concurrency.NewMutex(dead, "billing"))
+		var backup bytes.Buffer
+		succeed(t, errOf(old.Backup(ctx, &backup)))
+		restored := restore(t, &backup)
+
+		holder, err := concurrency.ResumeSession(ctx, restored, dead.Lease())
+		succeed(t, err)
+		defer holder.Close(ctx)
+		if got := lock(t, concurrency.NewMutex(holder, "billing")); got != token {
+			t.Errorf("the resumed lock has the token %d, want %d", got, token)
+		}
+		lease, err := restored.Grant(ctx, concurrency.DefaultTTL)
+		succeed(t, err)
+		loser, err := concurrency.ResumeSession(ctx, restored, lease)
+		succeed(t, err)
+		defer loser.Close(ctx)
+		wantError(t, "TryLock", errOf(concurrency.NewMutex(loser, "billing").TryLock(ctx)), concurrency.ErrLocked)
+		time.Sleep(time.Minute)
+		succeed(t, holder.Err(), loser.Err())
 	})
 }
