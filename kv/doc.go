@@ -92,9 +92,12 @@
 //
 // Without Unwrap, begin the transaction on the Store of the table or queue. In other transactions,
 // calls return [ErrInvalidArgument] if a [Sub] above the wrapper would be lost, or if the store that
-// the wrapper embeds has other keys than the transaction. They also do so if the wrapper has a
-// Sub in a named field, and the transaction is not inside that Sub. Any other wrapper is taken to be the
-// transaction's own store, and so is a nil Store. So a wrapper that changes keys should use a named
+// the wrapper embeds has other keys than the transaction. They also do so if each store in the
+// wrapper's named fields is a Sub that the transaction is not inside. They read those fields under the
+// wrapper's own mutexes, and skip that check while another caller has locked one.
+//
+// Any other wrapper is taken to be the transaction's own store, and so is a nil Store. That includes a
+// wrapper with a map, a slice or a function of stores. So a wrapper that changes keys should use a named
 // field. That also keeps it from inheriting the Unwrap of another wrapper.
 //
 // # Other names

@@ -2,6 +2,7 @@ package kv
 
 import (
 	"reflect"
+	"slices"
 	"sync"
 )
 
@@ -39,10 +40,7 @@ func parentOf(s KV) (parent KV, prefix string) {
 }
 
 // storesIn returns the KV that a wrapper embeds, or nil. all has that store, or else those in the
-// wrapper's named fields.
-//
-// A wrapper may replace a named field under a lock of its own. So storesIn holds the wrapper's locks while
-// it reads them. It does not wait for a lock, which its own caller may hold, but then reads no such field.
+// wrapper's named fields. It is empty if the wrapper may also have stores that no field shows.
 func storesIn(wrapper KV) (embedded KV, all []KV) {
 	v := reflect.Indirect(reflect.ValueOf(wrapper))
 	if v.Kind() != reflect.Struct {
@@ -54,6 +52,7 @@ func storesIn(wrapper KV) (embedded KV, all []KV) {
 		v = copied
 	}
 	var named, locks []reflect.Value
+	hidden := false
 	for _, f := range reflect.VisibleFields(v.Type()) {
 		field, err := v.FieldByIndexErr(f.Index)
 		if err != nil {
@@ -67,7 +66,8 @@ func storesIn(wrapper KV) (embedded KV, all []KV) {
 		switch t := field.Type(); {
 		case t == reflect.TypeFor[*sync.Mutex]() || t == reflect.TypeFor[*sync.RWMutex]():
 			locks = append(locks, field)
-		case !t.Implements(reflect.TypeFor[KV]()):
+		case !t.Implements(kvType):
+			hidden = hidden || yieldsStores(t)
 		case !f.Anonymous:
 			named = append(named, field)
 		case !isStruct && !field.IsZero(): // the fields of an embedded struct come next
@@ -75,24 +75,53 @@ func storesIn(wrapper KV) (embedded KV, all []KV) {
 			return embedded, []KV{embedded}
 		}
 	}
-	for _, field := range locks {
-		lock := field.Interface().(tryLocker)
-		if field.IsNil() || !lock.TryLock() {
-			return nil, nil
-		}
-		defer lock.Unlock()
+	if hidden {
+		return nil, nil
 	}
-	for _, field := range named {
-		if !field.IsZero() {
-			all = append(all, field.Interface().(KV))
-		}
-	}
-	return nil, all
+	return nil, readStores(named, locks)
 }
 
-type tryLocker interface {
-	TryLock() bool
-	Unlock()
+var kvType = reflect.TypeFor[KV]()
+
+// yieldsStores reports whether t is a map, a slice or a function of stores.
+func yieldsStores(t reflect.Type) bool {
+	switch t.Kind() {
+	case reflect.Map, reflect.Slice:
+		return t.Elem().Implements(kvType)
+	case reflect.Func:
+		return t.NumOut() > 0 && t.Out(0).Implements(kvType)
+	}
+	return false
+}
+
+// tryingLocks keeps one call of readStores from finding a lock that another one holds.
+var tryingLocks sync.Mutex
+
+// readStores returns the stores in a wrapper's fields. The wrapper may replace them under its locks,
+// so readStores holds those. It returns nothing if one is taken, because its own caller may hold that.
+func readStores(fields, locks []reflect.Value) (stores []KV) {
+	if len(locks) > 0 {
+		tryingLocks.Lock()
+		defer tryingLocks.Unlock()
+	}
+	for _, field := range slices.DeleteFunc(locks, reflect.Value.IsNil) {
+		switch lock := field.Interface().(type) {
+		case *sync.Mutex:
+			if !lock.TryLock() {
+				return nil
+			}
+			defer lock.Unlock()
+		case *sync.RWMutex:
+			if !lock.TryRLock() {
+				return nil
+			}
+			defer lock.RUnlock()
+		}
+	}
+	for _, field := range slices.DeleteFunc(fields, reflect.Value.IsZero) {
+		stores = append(stores, field.Interface().(KV))
+	}
+	return stores
 }
 
 // sameStore is like a == b, which would panic for a struct with a func or a slice. Two such stores

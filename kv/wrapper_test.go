@@ -1,6 +1,7 @@
 package kv_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -175,6 +176,51 @@ func TestTenantInANamedField(t *testing.T) {
 					t.Errorf("%s: in an Update of another store, the table writes %q: %v", name, key, err)
 				}
 			}
+		}
+	})
+}
+
+func TestConcurrentCallersFindTheTenant(t *testing.T) {
+	db := replkvtest.Open(t)
+	wrapper := &struct {
+		concealing
+		mu    sync.Mutex
+		unset *sync.Mutex
+	}{concealing: concealing{store: kv.Sub(db, "tenants/4/")}}
+	_, _ = &wrapper.mu, wrapper.unset // only package kv uses them
+	var callers sync.WaitGroup
+	for range 4 {
+		callers.Go(func() {
+			for range 2000 {
+				if key, err := keyWritten(t, db, wrapper); !errors.Is(err, kv.ErrInvalidArgument) {
+					t.Errorf("the table writes %q: %v", key, err)
+					return
+				}
+			}
+		})
+	}
+	callers.Wait()
+}
+
+// routing chooses one of its stores.
+type routing struct {
+	kv.KV   // nil
+	tenants map[string]kv.KV
+	public  kv.KV
+}
+
+func (w routing) Update(ctx context.Context, fn func(*kv.Tx) error) (kv.Revision, error) {
+	return cmp.Or(w.tenants["4"], w.public).Update(ctx, fn)
+}
+
+func TestRoutingWrapperWorksInItsOwnUpdate(t *testing.T) {
+	onBoth(t, func(t *testing.T, s kv.KV) {
+		wrapper := routing{
+			tenants: map[string]kv.KV{"4": kv.Sub(s, "tenants/4/")},
+			public:  kv.Sub(s, "public/"),
+		}
+		if key, err := keyWritten(t, wrapper, wrapper); key != "tenants/4/plans/k" {
+			t.Errorf("the table writes %q: %v", key, err)
 		}
 	})
 }
