@@ -57,9 +57,10 @@ func TestReencryptLeavesForeignValuesAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
 		db := replkvtest.Open(t)
-		lock, err := concurrency.Acquire(ctx, db, "tokens", concurrency.LockConfig{})
+		session, err := concurrency.NewSession(ctx, db, 0)
 		must(t, err)
-		defer lock.Release(ctx)
+		defer session.Close(ctx)
+		must(t, errOf(concurrency.NewElection(session, "tokens").Campaign(ctx, []byte(`{"addr":"10.0.0.1:80"}`))))
 		table := tokensWith(t, db, newKey, "plain")
 		for name, foreign := range map[string][]byte{"picture": []byte("\x89PNG"), "another key": with(t, oldKey).Encrypt([]byte("{}"))} {
 			must(t, errOf(db.Set(ctx, "tokens/ann/x", foreign)), errOf(db.Set(ctx, "tokens/bob", []byte("{}"))))
@@ -73,7 +74,7 @@ func TestReencryptLeavesForeignValuesAlone(t *testing.T) {
 		}
 		must(t, errOf(db.Delete(ctx, "tokens/ann/x")), table.Reencrypt(ctx))
 		if leader, err := concurrency.Leader(ctx, db, "tokens"); leader.Version != 1 {
-			t.Errorf("the lock's key is now %+v, %v", leader, err)
+			t.Errorf("the election's key is now %+v, %v", leader, err)
 		}
 	})
 }

@@ -67,7 +67,7 @@ func (t Table[T]) Reencrypt(ctx context.Context) error {
 
 // reseal returns the new value of an item, or nil if the item must stay as it is.
 func (t Table[T]) reseal(codec sealed.Resealer, item Item) ([]byte, error) {
-	if t.isLock(item) {
+	if mayBeLock(item) && !sealed.Is(item.Value) {
 		return nil, nil
 	}
 	value, err := codec.Reseal(item.Value)

@@ -69,6 +69,23 @@ func TestTablePassesOverLocks(t *testing.T) {
 	})
 }
 
+func TestWatchPassesOverLocks(t *testing.T) {
+	onBoth(t, func(t *testing.T, s kv.KV) {
+		table := kv.Table[user]{Store: s, Prefix: "users/"}
+		began := put(t, table, "a", user{})
+		lock, err := concurrency.Acquire(t.Context(), s.(kv.Store), "users", concurrency.LockConfig{})
+		must(t, err)
+		must(t, lock.Release(t.Context()))
+		put(t, table, "b", user{})
+		for change, err := range table.Watch(t.Context(), kv.All(), kv.AfterRevision(began), kv.WithPrevious()) {
+			if err != nil || change.Events[0].Entry.Key != "b" {
+				t.Errorf("the first change is %+v, %v", change, err)
+			}
+			break
+		}
+	})
+}
+
 func TestScanPastALockReadsOneRevision(t *testing.T) {
 	onBoth(t, func(t *testing.T, s kv.KV) {
 		_, err := concurrency.NewMutex(sessionWithID(t, s, 1), "users").Lock(t.Context())
