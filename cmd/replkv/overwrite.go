@@ -125,20 +125,21 @@ func checkEncryption(old oldValue, value []byte) error {
 const checkKeys = 2000
 
 // checkRecords is like checkEncryption for a page of import or copy, as far as the caller may read its keys.
-func checkRecords(ctx context.Context, db kv.KV, page []records.Record) error {
+// One key that it may not read would fail the read of the others.
+func checkRecords(ctx context.Context, l *records.Loader, page []records.Record) error {
 	var plain []string
 	for _, r := range page {
-		if !sealed.Is(r.Value) {
+		if !sealed.Is(r.Value) && marking.MayRead(l.Rights, kv.Key(r.Key)) {
 			plain = append(plain, r.Key)
 		}
 	}
-	slices.Sort(plain)
 	for keys := range slices.Chunk(plain, checkKeys) {
-		if onlyPlain(ctx, db, kv.Between(keys[0], keys[len(keys)-1]+"\x00")) {
+		// An export is sorted. Other keys may span the whole store.
+		if slices.IsSorted(keys) && onlyPlain(ctx, l.DB, kv.Between(keys[0], keys[len(keys)-1]+"\x00")) {
 			continue
 		}
 		old := oldValues{}
-		if err := old.read(ctx, db, keys); err != nil && !errors.Is(err, kv.ErrPermissionDenied) {
+		if err := old.read(ctx, l.DB, keys); err != nil && !errors.Is(err, kv.ErrPermissionDenied) {
 			return err
 		}
 		for _, key := range keys {

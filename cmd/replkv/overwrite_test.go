@@ -201,6 +201,7 @@ func TestPlainTextDoesNotReplaceEncryptedValue(t *testing.T) {
 		{[]string{"import", export, "--if-absent"}, 0, encrypted},
 		{[]string{"import", export, "--force"}, 0, "plain"},
 		{[]string{"import", tempFile(t, `{"key":"a","value":""} {"key":"z","value":""}`)}, 0, encrypted},
+		{[]string{"import", tempFile(t, `{"key":"z","value":""} {"key":"k","value":""}`)}, exitUsage, encrypted},
 		{append([]string{"copy"}, history...), exitUsage, encrypted},
 		{append([]string{"copy", "--dry-run"}, backup...), exitUsage, encrypted},
 		{append([]string{"copy", "--force"}, backup...), 0, "plain"},
@@ -212,6 +213,8 @@ func TestPlainTextDoesNotReplaceEncryptedValue(t *testing.T) {
 			t.Errorf("after %q, the value is %q (%v), want %q", c.args, item.Value, err, c.want)
 		}
 	}
+	setKeys(t, db, encrypted, "k")
+	changesNothing(t, db, exitUsage, "k has an encrypted value", append([]string{"import", export}, issueTo(t, flags, "--write", "k*", "--write", "a*")...)...)
 }
 
 func TestSetKeepsOrReportsTTL(t *testing.T) {

@@ -24,6 +24,9 @@ func wholePrefix(what, word string) (string, error) {
 	return prefix, nil
 }
 
+// listedPrefix returns the optional prefix of a command that only shows keys, and so needs no *.
+func listedPrefix(args []string) string { return strings.TrimSuffix(append(args, "")[0], "*") }
+
 // prefixToDelete is like wholePrefix, but also refuses an empty prefix, which may be an unset variable.
 func prefixToDelete(word string) (string, error) {
 	prefix, err := wholePrefix("the prefix", word)

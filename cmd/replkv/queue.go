@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/replkv/replkv/internal/base/lockkey"
 	"github.com/replkv/replkv/internal/inventory"
 	"github.com/replkv/replkv/kv"
 )
@@ -47,7 +48,7 @@ func (a *app) checkIdleQueue(ctx context.Context, db *cluster, prefix string) er
 		if err != nil {
 			return err
 		}
-		if slices.Contains(idleFolders, e.Key[len(prefix):]) {
+		if slices.Contains(idleFolders, e.Key[len(prefix):]) || lockkey.Is(e.Key, e.Lease) {
 			continue
 		}
 		found, err := a.search(ctx, db, inventory.Search{Prefix: prefix, Queues: true})

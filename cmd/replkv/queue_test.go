@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/replkv/replkv/client"
+	"github.com/replkv/replkv/concurrency"
 	"github.com/replkv/replkv/kv"
 	"github.com/replkv/replkv/queue"
 )
@@ -158,6 +159,9 @@ func TestPauseRefusesWhatIsNoQueue(t *testing.T) {
 		succeeds(t, err)
 	}
 	setKeys(t, db, "x", "t/42/orders/1", "t/42/workers/ann", "t/42/idle/seen/1")
+	lock, err := concurrency.Acquire(t.Context(), db, "t/42/idle", concurrency.LockConfig{})
+	succeeds(t, err)
+	defer lock.Release(t.Context())
 	for _, verb := range []string{"pause", "resume"} {
 		changesNothing(t, db, exitNotFound, "are: t/42/hooks/, t/42/mails/", append([]string{"queue", verb, "t/42/"}, flags...)...)
 		changesNothing(t, db, exitNotFound, "are: none", append([]string{"queue", verb, "t/42/orders/"}, flags...)...)

@@ -91,7 +91,8 @@ func TestHintsLeaveStdoutAlone(t *testing.T) {
 		{"get app/*", "-", ""},
 		{"ls app/*", "app/*\n", ""},
 		{"ls none/", "", ""},
-		{"ls ap*", "", `"ap"`},
+		{"ls ap*", "app/*\n", ""},
+		{"ls a*p/", "", `"a"`},
 		{"ls -d / a??/", "", `"a"`},
 		{"export a*p/", "", `"a"`},
 	} {

@@ -42,9 +42,7 @@ type Store struct {
 // New returns a Store that knows no table yet. rights are those of db's credential, or nil. With
 // force, the Store writes the records that it cannot mark.
 func New(db kv.KV, rights *secret.Rights, force bool) *Store {
-	mayRead := func(keys kv.Range) bool {
-		return rights == nil || rights.Allow(kv.Access{Kind: kv.AccessRead, Ranges: []kv.Range{keys}}) == nil
-	}
+	mayRead := func(keys kv.Range) bool { return MayRead(rights, keys) }
 	return &Store{
 		KV:       db,
 		search:   inventory.TableSearch{Store: db, MayRead: mayRead},
@@ -52,6 +50,11 @@ func New(db kv.KV, rights *secret.Rights, force bool) *Store {
 		brought:  map[string]bool{},
 		unmarked: map[string]bool{},
 	}
+}
+
+// MayRead reports whether the rights of a credential cover reading keys. Without a credential, rights is nil.
+func MayRead(rights *secret.Rights, keys kv.Range) bool {
+	return rights == nil || rights.Allow(kv.Access{Kind: kv.AccessRead, Ranges: []kv.Range{keys}}) == nil
 }
 
 // Find looks up the tables for the following writes. Each range is a key, or a prefix that will be

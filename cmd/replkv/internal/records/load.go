@@ -61,7 +61,7 @@ type Loader struct {
 	Notes    io.Writer    // receives notices for the user
 	Progress func(Counts) // called after each page of records; may be nil
 	// Check, if it is set, may refuse a page of records before any of them is written.
-	Check func(context.Context, kv.KV, []Record) error
+	Check func(context.Context, *Loader, []Record) error
 	// DryRun, if it is set, receives each "put" and "delete" in place of the cluster, which is only read.
 	DryRun func(event, key string)
 
@@ -191,7 +191,7 @@ func (l *Loader) write(ctx context.Context, records []Record) error {
 		return err
 	}
 	if l.Check != nil {
-		if err := l.Check(ctx, l.DB, records); err != nil {
+		if err := l.Check(ctx, l, records); err != nil {
 			return fmt.Errorf("%w; everything before %v is done", err, records[0])
 		}
 	}
