@@ -97,8 +97,9 @@
 // wrapper's own mutexes, and skip that check while another caller has locked one.
 //
 // Any other wrapper is taken to be the transaction's own store, and so is a nil Store. That includes a
-// wrapper with a map, a slice or a function of stores. So a wrapper that changes keys should use a named
-// field. That also keeps it from inheriting the Unwrap of another wrapper.
+// wrapper with a field whose type shows further stores, such as map[string]kv.KV or func(string) kv.KV.
+// So a wrapper that changes keys should use a named field. That also keeps it from inheriting the Unwrap
+// of another wrapper.
 //
 // # Other names
 //

@@ -18,6 +18,9 @@ import (
 // a plain value that the table cannot decode, because that may be no record. It then finishes the other
 // records, and returns ErrUndecodable with the first such key.
 //
+// A plain key that has the form of a lock's stays plain, without an error; see [Table]. If that is a record,
+// its process must write it again.
+//
 // Like Migrate, it returns ErrInvalidArgument if the table's prefix ends in a letter or a digit. So it
 // does if neither the table nor a Sub has a prefix.
 func (t Table[T]) Reencrypt(ctx context.Context) error {

@@ -25,6 +25,22 @@ func (t Table[T]) isLock(item Item) bool {
 	return len(item.Value) == 0 || t.unmarshal(item.Value, new(T)) != nil
 }
 
+// recordEvent returns an event as the table sees it. ok is false if it concerns only a lock. If a key
+// is overwritten with a lock's value, it may have been a record until then, so that counts as a deletion.
+func (t Table[T]) recordEvent(e Event) (_ Event, ok bool) {
+	wasLock := e.Prev != nil && t.isLock(*e.Prev)
+	if wasLock {
+		e.Prev = nil
+	}
+	if !t.isLock(e.Item) {
+		return e, !wasLock || e.Kind == EventPut
+	}
+	ok = !wasLock && e.Item.Version > 1
+	e.Kind = EventDelete
+	e.Item = Item{Key: e.Item.Key, ModRevision: e.Item.ModRevision}
+	return e, ok
+}
+
 // yieldRecords decodes the items of a scan with this limit. If locks have used up a part of the limit, it
 // calls more, which continues the scan after a key, at the same revision.
 func (t Table[T]) yieldRecords(items iter.Seq2[Item, error], limit int, yield func(Entry[T], error) bool, more func(last string, limit int) iter.Seq2[Item, error]) {

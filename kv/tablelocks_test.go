@@ -118,5 +118,14 @@ func TestRecordNamedAfterItsLeaseIsRead(t *testing.T) {
 		must(t, table.Build(t.Context()))
 		wantKeys(t, table.Scan(t.Context(), kv.All()), key)
 		wantKeys(t, table.Find(t.Context(), "email", kv.Key("ann")), key)
+
+		mirror, err := kv.Table[user]{Store: s, Prefix: "users/"}.Mirror(t.Context())
+		must(t, err)
+		rev, err := s.Set(t.Context(), "users/"+key, []byte("no record"), kv.KeepLease())
+		must(t, err)
+		must(t, mirror.Await(t.Context(), rev))
+		if all, _, err := mirror.All(); len(all) != 0 {
+			t.Errorf("the Mirror keeps the overwritten record: %v, %v", all, err)
+		}
 	})
 }

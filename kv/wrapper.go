@@ -83,15 +83,27 @@ func storesIn(wrapper KV) (embedded KV, all []KV) {
 
 var kvType = reflect.TypeFor[KV]()
 
-// yieldsStores reports whether t is a map, a slice or a function of stores.
+// yieldsStores reports whether t is a map, a slice, an array or a function of stores, or of structs
+// with a store.
 func yieldsStores(t reflect.Type) bool {
-	switch t.Kind() {
-	case reflect.Map, reflect.Slice:
-		return t.Elem().Implements(kvType)
-	case reflect.Func:
-		return t.NumOut() > 0 && t.Out(0).Implements(kvType)
+	switch kind := t.Kind(); {
+	case kind == reflect.Map || kind == reflect.Slice || kind == reflect.Array:
+		return hasStore(t.Elem())
+	case kind == reflect.Func && t.NumOut() > 0:
+		return hasStore(t.Out(0))
 	}
 	return false
+}
+
+func hasStore(t reflect.Type) bool {
+	if t.Implements(kvType) {
+		return true
+	}
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	isStore := func(f reflect.StructField) bool { return f.Type.Implements(kvType) }
+	return t.Kind() == reflect.Struct && slices.ContainsFunc(reflect.VisibleFields(t), isStore)
 }
 
 // tryingLocks keeps one call of readStores from finding a lock that another one holds.

@@ -202,21 +202,23 @@ func TestConcurrentCallersFindTheTenant(t *testing.T) {
 	callers.Wait()
 }
 
+type account struct{ store kv.KV }
+
 // routing chooses one of its stores.
 type routing struct {
 	kv.KV   // nil
-	tenants map[string]kv.KV
+	tenants map[string]*account
 	public  kv.KV
 }
 
 func (w routing) Update(ctx context.Context, fn func(*kv.Tx) error) (kv.Revision, error) {
-	return cmp.Or(w.tenants["4"], w.public).Update(ctx, fn)
+	return cmp.Or(w.tenants["4"].store, w.public).Update(ctx, fn)
 }
 
 func TestRoutingWrapperWorksInItsOwnUpdate(t *testing.T) {
 	onBoth(t, func(t *testing.T, s kv.KV) {
 		wrapper := routing{
-			tenants: map[string]kv.KV{"4": kv.Sub(s, "tenants/4/")},
+			tenants: map[string]*account{"4": {kv.Sub(s, "tenants/4/")}},
 			public:  kv.Sub(s, "public/"),
 		}
 		if key, err := keyWritten(t, wrapper, wrapper); key != "tenants/4/plans/k" {

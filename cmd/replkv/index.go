@@ -40,7 +40,7 @@ func (a *app) indexCommand() *cobra.Command {
 }
 
 func (a *app) listIndexes(ctx context.Context, db *cluster, args []string) error {
-	found, err := a.search(ctx, db, inventory.Search{Prefix: append(args, "")[0], Indexes: true})
+	found, err := a.search(ctx, db, inventory.Search{Prefix: listedPrefix(args), Indexes: true})
 	if err != nil {
 		return err
 	}

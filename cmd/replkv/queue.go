@@ -44,11 +44,12 @@ func (a *app) checkIdleQueue(ctx context.Context, db *cluster, prefix string) er
 	if strings.TrimRight(prefix, "/:") == prefix { // the separator is probably missing
 		return fmt.Errorf("queue %s has no jobs or workers; give its prefix in full, such as mails/: %w", line(prefix), kv.ErrNotFound)
 	}
-	for e, err := range kv.List(ctx, db, prefix, "/", kv.KeysOnly()) {
+	for e, err := range kv.List(ctx, db, prefix, "/") {
 		if err != nil {
 			return err
 		}
-		if slices.Contains(idleFolders, e.Key[len(prefix):]) || lockkey.Is(e.Key, e.Lease) {
+		isLock := lockkey.Is(e.Key, e.Lease) && len(e.Value) == 0 // with a value, it may be a record
+		if isLock || slices.Contains(idleFolders, e.Key[len(prefix):]) {
 			continue
 		}
 		found, err := a.search(ctx, db, inventory.Search{Prefix: prefix, Queues: true})
@@ -97,7 +98,7 @@ func (a *app) queueCommand() *cobra.Command {
 }
 
 func (a *app) listQueues(ctx context.Context, db *cluster, args []string) error {
-	found, err := a.search(ctx, db, inventory.Search{Prefix: append(args, "")[0], Queues: true})
+	found, err := a.search(ctx, db, inventory.Search{Prefix: listedPrefix(args), Queues: true})
 	if err != nil {
 		return err
 	}
@@ -216,6 +217,6 @@ func (a *app) pauseCommand(verb, short string, all func(inventory.RawQueue, cont
 		if err != nil {
 			return err
 		}
-		return a.listQueues(ctx, db, []string{prefix}) // this shows a mistyped name or key
+		return a.listQueues(ctx, db, []string{prefix + "*"}) // this shows a mistyped name or key
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/replkv/replkv/client"
 	"github.com/replkv/replkv/concurrency"
@@ -162,7 +163,13 @@ func TestPauseRefusesWhatIsNoQueue(t *testing.T) {
 	lock, err := concurrency.Acquire(t.Context(), db, "t/42/idle", concurrency.LockConfig{})
 	succeeds(t, err)
 	defer lock.Release(t.Context())
+	lease, err := db.Grant(t.Context(), time.Hour)
+	succeeds(t, err)
+	_, err = db.Set(t.Context(), fmt.Sprintf("services/%016x", lease), []byte("{}"), kv.WithLease(lease))
+	succeeds(t, err)
+	call(t, 0, "t/42/hooks/", append([]string{"queue", "ls", "t/*"}, flags...)...)
 	for _, verb := range []string{"pause", "resume"} {
+		changesNothing(t, db, exitNotFound, "are: none", append([]string{"queue", verb, "services/"}, flags...)...)
 		changesNothing(t, db, exitNotFound, "are: t/42/hooks/, t/42/mails/", append([]string{"queue", verb, "t/42/"}, flags...)...)
 		changesNothing(t, db, exitNotFound, "are: none", append([]string{"queue", verb, "t/42/orders/"}, flags...)...)
 	}
