@@ -12,6 +12,7 @@ var both = []index{byID, byWrite}
 
 var stories = []story{
 	{name: "migration", operations: []operation{migrateTable}},
+	{name: "new key", operations: []operation{reencrypt}},
 	{name: "range", operations: []operation{clearRange}},
 	{name: "first index", indexed: true, declared: [2][]index{nil, {byWrite}},
 		operations: []operation{build(byWrite), find, dropIndex}},

@@ -1,12 +1,14 @@
 package traffic
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/replkv/replkv/examples/recipes"
+	"github.com/replkv/replkv/internal/base/jsonvalue"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -43,6 +45,33 @@ var migrateIndexed = operation{name: "Migrate with indexes",
 		s.checkIndex(byID)
 		s.checkIndex(byWrite)
 	}}
+
+// padding stands for a cipher whose values the traffic can read without a key.
+type padding struct{ jsonvalue.Codec }
+
+func (padding) Reseal(stored []byte) ([]byte, error) {
+	if bytes.HasSuffix(stored, []byte(" ")) {
+		return nil, nil
+	}
+	return append(stored, ' '), nil
+}
+
+var reencrypt = operation{
+	name: "Reencrypt",
+	run: func(ctx context.Context, s *scene) error {
+		table := s.plain(s.store)
+		table.Codec = padding{}
+		return table.Reencrypt(ctx)
+	},
+	check: func(s *scene) {
+		s.checkRecords()
+		for _, e := range s.stored() {
+			if e.ModRevision <= s.began {
+				s.Errorf("record %s has not been written since revision %d", e.Key, e.ModRevision)
+			}
+		}
+	},
+}
 
 // checkCleared checks that no record is older than the revision rev.
 func (s *scene) checkCleared(rev kv.Revision) {
