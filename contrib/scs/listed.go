@@ -28,9 +28,6 @@ func (l *listed) add(x session) {
 	sum := sha256.Sum256([]byte(x.token))
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.byHash == nil {
-		l.byHash = map[string]listedToken{}
-	}
 	l.byHash[base64.RawURLEncoding.EncodeToString(sum[:])] = listedToken{x.token, x.deadline}
 }
 
