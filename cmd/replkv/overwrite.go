@@ -12,6 +12,7 @@ import (
 	"github.com/replkv/replkv/cmd/replkv/internal/marking"
 	"github.com/replkv/replkv/cmd/replkv/internal/records"
 	"github.com/replkv/replkv/internal/base/sealed"
+	"github.com/replkv/replkv/internal/base/walk"
 	"github.com/replkv/replkv/kv"
 )
 
@@ -138,17 +139,28 @@ func checkRecords(ctx context.Context, l *records.Loader, page []records.Record)
 		if slices.IsSorted(keys) && onlyPlain(ctx, l.DB, kv.Between(keys[0], keys[len(keys)-1]+"\x00")) {
 			continue
 		}
-		old := oldValues{}
-		if err := old.read(ctx, l.DB, keys); err != nil && !errors.Is(err, kv.ErrPermissionDenied) {
+		tooLarge := func(err error) bool { return errors.Is(err, kv.ErrTooLarge) }
+		err := walk.Divide(keys, tooLarge, func(keys []string) error { return checkEach(ctx, l.DB, keys) })
+		if err != nil && !errors.Is(err, kv.ErrPermissionDenied) {
 			return err
-		}
-		for _, key := range keys {
-			if err := checkEncryption(old[key], nil); err != nil {
-				return err
-			}
 		}
 	}
 	return nil
+}
+
+// checkEach refuses plain text for the first of the keys that has an encrypted value.
+func checkEach(ctx context.Context, db kv.KV, keys []string) error {
+	var txn kv.Txn
+	for _, key := range keys {
+		txn.Then = append(txn.Then, kv.TxnOp(kv.Txn{If: isEncrypted(key)}))
+	}
+	res, err := db.Txn(ctx, txn)
+	for i, r := range res.Results {
+		if r.Txn.Succeeded {
+			return checkEncryption(oldValue{key: keys[i], encrypted: true}, nil)
+		}
+	}
+	return err
 }
 
 // onlyPlain reports whether one comparison proves that r has no encrypted value. That works if r is empty,
