@@ -150,6 +150,13 @@ func checkRecords(ctx context.Context, l *records.Loader, page []records.Record)
 
 // checkEach refuses plain text for the first of the keys that has an encrypted value.
 func checkEach(ctx context.Context, db kv.KV, keys []string) error {
+	if len(keys) == 1 { // the member's limits may allow no Txn even for that
+		old := oldValues{}
+		if err := old.read(ctx, db, keys); err != nil {
+			return err
+		}
+		return checkEncryption(old[keys[0]], nil)
+	}
 	var txn kv.Txn
 	for _, key := range keys {
 		txn.Then = append(txn.Then, kv.TxnOp(kv.Txn{If: isEncrypted(key)}))
