@@ -7,19 +7,31 @@ import (
 	"time"
 )
 
-// facts describes how JSON treats a type. It is computed once for each type, and never changed.
+// facts describes how JSON treats a type. It is computed once for each type, and never changed. A pointer
+// and an interface have no methods here, because their elements have them.
 type facts struct {
-	methods
+	onValue    marshalers
+	onPointer  marshalers
+	marshals   bool // a pointer to the type has a marshaler
+	unmarshals bool
 	// plain is true if each value reads back, as long as its strings are UTF-8 and it is not in an
 	// interface. A type that contains itself is not plain, because its values can be too deep.
 	plain bool
+	// needsDecoder is true if only the decoder can tell what becomes of a value, even if each of its
+	// parts reads back.
+	needsDecoder bool
+	// hasStructs is true if the type may contain a struct without methods, whose JSON can have unknown members.
+	hasStructs bool
+	// These are the members of the type's JSON. With methods, that JSON is opaque: its element is anything.
+	element *field            // of a map or a list; otherwise anything
+	byKey   map[string]*field // nil except for a struct
 
 	// For a struct:
-	fields []field // those that the program expects to be stored
+	fields []*field // those that the program expects to be stored
 	// invisible has the indexes of the fields that hold data, and that JSON cannot see. It leaves out
 	// unexported fields beside exported ones, which programs use for state that must not be stored.
-	invisible []int
-	locks     bool // it has a mutex, which its marshaler may need to read the fields
+	invisible    []int
+	methodSource *reflect.StructField // see the function; may be nil
 }
 
 var known sync.Map // from reflect.Type to *facts
@@ -34,39 +46,50 @@ func factsWithin(t reflect.Type, outer []reflect.Type) *facts {
 		return f.(*facts)
 	}
 	if slices.Contains(outer, t) {
-		return new(facts)
+		return &facts{hasStructs: true}
 	}
-	outer = append(outer, t)
-	isPlain := func(part reflect.Type) bool { return factsWithin(part, outer).plain }
-	f := &facts{methods: methodsOf(t)}
+	of := func(part reflect.Type) *facts { return factsWithin(part, append(outer, t)) }
+	pointer := reflect.PointerTo(t)
+	f := &facts{
+		onValue:    marshalersOf(t),
+		onPointer:  marshalersOf(pointer),
+		marshals:   hasMarshaler(pointer),
+		unmarshals: hasUnmarshaler(pointer),
+		element:    anything,
+	}
+	opaque := f.marshals || f.unmarshals
 	switch t.Kind() {
 	case reflect.Interface:
-	case reflect.Pointer, reflect.Slice, reflect.Array:
-		f.plain = isPlain(t.Elem())
+		f.needsDecoder = t.NumMethod() > 0
 	case reflect.Map:
-		f.plain = isPlainKey(t.Key()) && isPlain(t.Elem())
+		f.needsDecoder = of(t.Key()).needsDecoder
+		fallthrough
+	case reflect.Pointer, reflect.Slice, reflect.Array:
+		f.plain = of(t.Elem()).plain
+		if !opaque {
+			f.hasStructs = of(t.Elem()).hasStructs
+			f.element = elementOf(t.Elem())
+		}
 	case reflect.Struct:
 		f.fields = fieldsOf(t)
-		f.locks = slices.ContainsFunc(reflect.VisibleFields(t), isMutex)
-		f.invisible = invisibleFields(t, slices.ContainsFunc(f.fields, func(x field) bool { return x.key != "" }))
-		f.plain = len(f.invisible) == 0 && !slices.ContainsFunc(f.fields, func(x field) bool {
-			return x.key == "" || x.hidden || x.unsettable || !isPlain(x.Type)
-		})
+		if opaque {
+			f.methodSource = methodSource(t, f.marshals)
+		} else {
+			f.hasStructs = true
+			f.byKey = knownKeys(t, f.fields)
+		}
+		f.invisible = invisibleFields(t, f.fields)
+		f.plain = len(f.invisible) == 0
+		for _, x := range f.fields {
+			plain := of(x.Type).plain
+			f.plain = f.plain && plain && x.key != "" && !x.hidden
+			f.needsDecoder = f.needsDecoder || x.unsettable || (x.quoted && !plain)
+		}
 	default:
 		f.plain = true
 	}
-	f.plain = (f.plain && !f.marshals && !f.unmarshals) || t == timeType
+	f.needsDecoder = f.needsDecoder || opaque
+	f.plain = (f.plain && !f.needsDecoder) || t == timeType
 	known.Store(t, f)
 	return f
-}
-
-// isPlainKey reports whether each key of this type reads back from a map.
-func isPlainKey(t reflect.Type) bool {
-	zero := reflect.Zero(t)
-	return (t.Kind() == reflect.String || zero.CanInt() || zero.CanUint()) && factsOf(t).plain
-}
-
-func isMutex(f reflect.StructField) bool {
-	t := pointee(f.Type)
-	return t == reflect.TypeFor[sync.Mutex]() || t == reflect.TypeFor[sync.RWMutex]()
 }

@@ -22,28 +22,24 @@ type field struct {
 	unsettable bool // the decoder would have to set an unexported pointer
 }
 
-func fieldsOf(t reflect.Type) []field {
-	fields := appendFields(nil, field{}, []reflect.Type{t})
-	for i, f := range fields {
-		for j, other := range fields {
-			if i != j && other.hides(f) {
-				fields[i].hidden = true
-			}
-		}
+func fieldsOf(t reflect.Type) []*field {
+	fields := appendFields(nil, new(field), []reflect.Type{t})
+	for _, f := range fields {
+		f.hidden = f.hidden || slices.ContainsFunc(fields, f.isHiddenBy)
 	}
 	return fields
 }
 
-// hides follows package json: the shallowest field wins, then the one with a tag. After a tie, no field does.
-func (f field) hides(other field) bool {
-	if f.key == "" || f.key != other.key {
+// isHiddenBy follows package json: the shallowest field wins, then the one with a tag. After a tie, no field does.
+func (f *field) isHiddenBy(other *field) bool {
+	if f == other || f.key == "" || f.key != other.key {
 		return false
 	}
-	return len(f.Index) < len(other.Index) || (len(f.Index) == len(other.Index) && (f.tagged || !other.tagged))
+	return len(other.Index) < len(f.Index) || (len(other.Index) == len(f.Index) && (other.tagged || !f.tagged))
 }
 
 // appendFields appends the fields of the last of the structs, which is embedded as parent.
-func appendFields(fields []field, parent field, structs []reflect.Type) []field {
+func appendFields(fields []*field, parent *field, structs []reflect.Type) []*field {
 	for declared := range structs[len(structs)-1].Fields() {
 		f, inner := newField(parent, declared), pointee(declared.Type)
 		embedsStruct := f.Anonymous && inner.Kind() == reflect.Struct
@@ -58,7 +54,7 @@ func appendFields(fields []field, parent field, structs []reflect.Type) []field 
 		default:
 			before := len(fields)
 			fields = appendFields(fields, f, append(structs, inner))
-			if len(fields) == before && (f.IsExported() || methodsOf(inner).marshals) {
+			if len(fields) == before && (f.IsExported() || hasMarshaler(reflect.PointerTo(inner))) {
 				f.key = "" // it has no field that JSON can see, so only its own data is of interest
 				fields = append(fields, f)
 			}
@@ -67,10 +63,10 @@ func appendFields(fields []field, parent field, structs []reflect.Type) []field 
 	return fields
 }
 
-func newField(parent field, declared reflect.StructField) field {
+func newField(parent *field, declared reflect.StructField) *field {
 	name, rest, _ := strings.Cut(declared.Tag.Get("json"), ",")
 	options := strings.Split(rest, ",")
-	f := field{
+	f := &field{
 		StructField: declared,
 		key:         cmp.Or(name, declared.Name),
 		tagged:      name != "",
@@ -85,14 +81,18 @@ func newField(parent field, declared reflect.StructField) field {
 }
 
 // isIgnored reports whether the program does not expect a field to be stored, whatever its name.
-func isIgnored(f reflect.StructField) bool {
+func isIgnored(f reflect.StructField) bool { return f.Tag.Get("json") == "-" || isSync(f) }
+
+// isSync reports whether a field synchronizes goroutines, as a mutex does.
+func isSync(f reflect.StructField) bool {
 	t := pointee(f.Type)
-	return f.Tag.Get("json") == "-" || (t.PkgPath() == "sync" && t.Name() != "Map")
+	return t.PkgPath() == "sync" && t.Name() != "Map"
 }
 
 // invisibleFields returns facts.invisible. A message of package protobuf has unexported state even if
 // it is empty, but tags each field that holds data.
-func invisibleFields(t reflect.Type, hasVisible bool) (indexes []int) {
+func invisibleFields(t reflect.Type, fields []*field) (indexes []int) {
+	hasVisible := slices.ContainsFunc(fields, func(f *field) bool { return f.key != "" })
 	isMessage := t.NumField() > 0 && t.Field(0).Type.Name() == "MessageState"
 	for f := range t.Fields() {
 		ofMessage := f.Tag.Get("protobuf") != "" || f.Tag.Get("protobuf_oneof") != ""
@@ -103,8 +103,16 @@ func invisibleFields(t reflect.Type, hasVisible bool) (indexes []int) {
 	return indexes
 }
 
+// in returns the field of a struct, or the zero Value if that or an embedded pointer is missing.
+func (f *field) in(v reflect.Value) reflect.Value {
+	if v.IsValid() {
+		v, _ = v.FieldByIndexErr(f.Index)
+	}
+	return v
+}
+
 // omits reports whether an option of the field makes JSON leave out its value v.
-func (f field) omits(v reflect.Value) bool {
+func (f *field) omits(v reflect.Value) bool {
 	if f.omitEmpty && v.Kind() != reflect.Struct && v.Kind() != reflect.Array && isEmpty(v) {
 		return true
 	}
@@ -118,14 +126,9 @@ func (f field) omits(v reflect.Value) bool {
 	return ok && optional.IsZero()
 }
 
-// isEmpty is like IsZero, but also true for a map or a slice without elements.
-func isEmpty(v reflect.Value) bool {
-	return v.IsZero() || ((v.Kind() == reflect.Map || v.Kind() == reflect.Slice) && v.Len() == 0)
-}
-
 func pointee(t reflect.Type) reflect.Type {
-	if t.Kind() == reflect.Pointer {
-		return t.Elem()
+	for t.Kind() == reflect.Pointer && t.Elem() != t {
+		t = t.Elem()
 	}
 	return t
 }

@@ -9,10 +9,16 @@
 //
 // What a type's own marshaler or unmarshaler chooses is no loss. Neither is an unexported field beside
 // exported ones.
+//
+// The check walks the value, and decodes each part that has such a method, to compare it with its
+// copy. A value of a plain type needs neither step.
+//
+// The package also keeps the members of stored JSON that a type does not know; see [Keep].
 package jsonvalue
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -58,13 +64,13 @@ func Marshal(value any, t reflect.Type) ([]byte, error) {
 	if err == nil {
 		return raw, nil
 	}
-	switch skips, harmed := skippedMarshalers(v); {
-	case !skips:
+	pointer := pointerTo(v)
+	if bytes.Equal(encoded(pointer), encoded(v)) {
 		return nil, err
-	case harmed != nil:
+	}
+	if harmed := findHarm(part{Value: v}); harmed != nil {
 		return nil, fmt.Errorf("%w; a pointer to the whole value does not help, because %w", err, harmed)
 	}
-	pointer := pointerTo(v)
 	return encode(pointer.Interface(), pointer.Elem())
 }
 
@@ -74,42 +80,20 @@ func encode(value any, v reflect.Value) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkText(raw, v); err != nil {
-		return nil, err
+	if !factsOf(v.Type()).plain && isTooDeep(raw) {
+		return nil, fmt.Errorf("the value exceeds the decoder's depth of %d", maxDepth)
 	}
-	if factsOf(v.Type()).plain {
-		return raw, nil
-	}
-	if err := checkParts(raw, v); err != nil {
-		return nil, err
+	if lost := cmp.Or(findBadText(raw, v), findLoss(part{Value: v})); lost != nil {
+		return nil, lost
 	}
 	return raw, nil
-}
-
-// checkParts decodes raw only if the types of v's parts do not show what that would give.
-func checkParts(raw []byte, v reflect.Value) error {
-	found := findLosses(v)
-	if found.certain != nil {
-		return found.certain
-	}
-	if !found.needsDecoding && !mayBeTooDeep(raw) {
-		return found.missingFrom(reflect.Value{})
-	}
-	back, err := decode(raw, v.Type())
-	if err != nil {
-		return explainUndecodable(v, err)
-	}
-	if !v.CanAddr() {
-		back = unaddressable(back) // so that the same marshalers apply
-	}
-	return found.missingFrom(back)
 }
 
 // maxDepth is the deepest nesting that package json decodes. It encodes any depth.
 const maxDepth = 10_000
 
-func mayBeTooDeep(raw []byte) bool {
-	return len(raw) > 2*maxDepth && bytes.Count(raw, []byte("{"))+bytes.Count(raw, []byte("[")) > maxDepth
+func isTooDeep(raw []byte) bool {
+	return bytes.Count(raw, []byte("{"))+bytes.Count(raw, []byte("[")) > maxDepth && !json.Valid(raw)
 }
 
 var errDecoderPanics = errors.New("the decoder panics")
@@ -124,6 +108,20 @@ func decode(raw []byte, t reflect.Type) (back reflect.Value, err error) {
 	back = reflect.New(t).Elem()
 	return back, json.Unmarshal(raw, back.Addr().Interface())
 }
+
+// encoded returns the encoding of v, or nil if that fails. If v is addressable, JSON calls the marshalers
+// of its pointer.
+func encoded(v reflect.Value) []byte {
+	defer func() { _ = recover() }() // a marshaler may need a field that a decoded copy lacks
+	if v.CanAddr() {
+		v = v.Addr()
+	}
+	raw, _ := json.Marshal(v.Interface())
+	return raw
+}
+
+// roundTrip encodes v, and decodes it again.
+func roundTrip(v reflect.Value) (reflect.Value, error) { return decode(encoded(v), v.Type()) }
 
 // pointerTo returns a pointer to a copy of v.
 func pointerTo(v reflect.Value) reflect.Value {

@@ -3,195 +3,79 @@ package jsonvalue
 import (
 	"bytes"
 	"encoding/json"
-	"fmt"
 	"reflect"
 	"slices"
 	"strconv"
 	"strings"
 )
 
-// losses finds the parts of a value that JSON does not bring back by itself.
-type losses struct {
-	walk
-	// likely has the losses that an unmarshaler of the program may make up for, for example by compiling a
-	// pattern again, or by decoding numbers with UseNumber. Nothing makes up for a certain one.
-	likely  []loss
-	certain error
-	// needsDecoding is true if only the decoder can tell whether it accepts the value.
-	needsDecoding bool
-
-	seen map[reference]bool // set for a decoded copy, to which an unmarshaler may have added a cycle
-	// outermost is the length of the path to the last interface that is in no other.
-	outermost int
-}
-
-type loss struct {
-	// place is the name of the part, or of the interface that it is in. A copy may have other types there.
-	place string
-	err   error
-}
-
-func findLosses(v reflect.Value) *losses { return new(losses).search(v) }
-
-func (l *losses) search(v reflect.Value) *losses {
-	l.visit = l.check
-	l.run(v)
-	return l
-}
-
-// missingFrom returns the first likely loss whose part the decoded copy lacks. back is the zero Value
-// if no unmarshaler is involved.
-func (l *losses) missingFrom(back reflect.Value) error {
-	if len(l.likely) == 0 {
-		return nil
-	}
-	restored := map[string]bool{}
-	if back.IsValid() {
-		for _, kept := range (&losses{seen: map[reference]bool{}}).search(back).likely {
-			restored[kept.place] = true
-		}
-	}
-	for _, lost := range l.likely {
-		if !restored[lost.place] {
-			return lost.err
-		}
-	}
-	return nil
-}
-
-// add notes a likely loss of the field of p with this name, or of p itself if the name is empty.
-func (l *losses) add(p part, name, problem string) {
-	at := walk{path: l.path[:min(len(l.path), maxName)]}
-	if name != "" {
-		at.path = append(slices.Clip(at.path), step{name: name})
-	}
-	err := fmt.Errorf("%s %s", at.name(), problem)
-	if p.untyped {
-		at.path = at.path[:min(len(at.path), l.outermost)]
-	}
-	l.likely = append(l.likely, loss{at.name(), err})
-}
-
 // The problems of a part, as they follow its name.
 const (
 	isHidden       = `is hidden by another field with its name; rename it, or tag it with json:"-"`
-	isBesideMethod = `is hidden by the %s of the embedded field %s; give that field a name, or tag this one with json:"-"`
-	isInvisible    = `has the type %v, whose data JSON cannot see; give that type a marshaler and an unmarshaler, use another type, or set a Codec`
+	isBesideMethod = `is hidden by the marshaler or unmarshaler of the embedded field %s; give that field a name, or tag this one with json:"-"`
+	isInvisible    = "has the type %v, whose data JSON cannot see; give that type a marshaler and an unmarshaler (and use a pointer if they need one), use another type, or set a Codec"
 	isRounded      = "has an integer beyond 2^53 in an interface, which JSON would round; use a concrete type or a string"
-	needsPointer   = "has the type %v, whose marshaler JSON calls only through a pointer; use a pointer"
-	skippedKey     = "has the type %v, whose marshaler JSON does not call for a key; give that method a value receiver"
+	isUndecodable  = "could not be decoded into its type %v; use a concrete type that can, a string or json.RawMessage, or set a Codec (for a protobuf oneof, that of package github.com/replkv/replkv/protocodec): %w"
+	needsPointer   = "has the type %v, whose marshaler JSON calls only through a pointer; use a pointer, or give that method a value receiver, which a map's key needs"
 )
 
-func (l *losses) check(p part) bool {
+// findLoss returns the first part of p that JSON would lose, or nil. A part is not lost if the decoded
+// copy has it, because an unmarshaler may restore it, for example by compiling a pattern again.
+func findLoss(p part) *loss {
+	f := factsOf(p.Type())
 	switch {
-	case l.certain != nil || (l.seen != nil && !isFirstVisit(l.seen, p.Value)):
-		return false
-	case p.isHidden():
-		if !isEmpty(p.Value) {
-			l.add(p, "", isHidden)
+	case p.isHidden() && p.isGone():
+		return lost(isHidden)
+	case p.isHidden(), f.plain && !p.isInlined() && (!p.untyped || p.Type() == timeType):
+		return nil
+	case !p.untyped && p.isSkipped() && needsMarshaler(p.Value):
+		return lost(needsPointer, p.Type())
+	case f.needsDecoder && !p.decoded && !p.untyped && !p.isInlined() && !(p.Kind() == reflect.Interface && p.IsNil()):
+		var err error
+		if p.back, err = roundTrip(p.Value); err != nil {
+			return lost(isUndecodable, p.Type(), err)
 		}
-		return false
-	case p.isKey: // it becomes a string
-		if !isPlainKey(p.Type()) {
-			l.checkKey(p)
-		}
-		return false
+		p.decoded = true
 	}
-	if !p.untyped {
-		l.noteDecoding(p)
-	}
-	switch {
-	case p.plain && !p.isInlined() && (!p.untyped || p.Type() == timeType):
-		return false
-	case p.isSkipped() && !p.untyped && needsMarshaler(p):
-		l.certain = fmt.Errorf("%s "+needsPointer, l.name(), p.Type())
-		return false
-	case p.isMarshaled():
-		l.checkMarshaled(p)
-		return false
-	case p.Kind() == reflect.Struct:
-		l.checkStruct(p)
-	case p.untyped && isLargeInteger(p):
-		l.add(p, "", isRounded)
-	}
-	return true
-}
-
-// checkKey checks a map's key whose type has methods.
-func (l *losses) checkKey(p part) {
-	l.needsDecoding = l.needsDecoding || !p.untyped
-	switch {
-	case len(p.marshalerAt) > 0:
-		l.checkBeside(p, p.marshalerAt, "marshaler")
-	case p.untyped || !p.isSkipped():
-	case p.Kind() == reflect.String && marshaledText(p.Value) == p.String(): // JSON writes the same
-	case !readsBackAsKey(p.Value):
-		l.certain = fmt.Errorf("%s "+skippedKey, l.name(), p.Type())
-	}
-}
-
-func readsBackAsKey(key reflect.Value) bool {
-	m := reflect.MakeMap(reflect.MapOf(key.Type(), reflect.TypeFor[bool]()))
-	m.SetMapIndex(key, reflect.ValueOf(true))
-	back := readBack(m)
-	return back.IsValid() && back.MapIndex(key).IsValid()
-}
-
-// noteDecoding is for a part whose type the decoder knows.
-func (l *losses) noteDecoding(p part) {
-	isInterface := p.Kind() == reflect.Interface
-	if isInterface {
-		l.outermost = len(l.path)
-	}
-	ownMethods := !p.plain && (p.marshals || p.unmarshals)
-	if ownMethods || (isInterface && p.NumMethod() > 0 && !p.IsNil()) || (p.field != nil && p.field.unsettable) {
-		l.needsDecoding = true
-	}
-}
-
-// checkStruct checks a struct that JSON encodes field by field.
-func (l *losses) checkStruct(p part) {
-	switch {
-	case p.hasInvisibleData() && p.isSkipped():
-		l.add(p, "", fmt.Sprintf(needsPointer, p.Type()))
-	case p.hasInvisibleData():
-		l.add(p, "", fmt.Sprintf(isInvisible, p.Type()))
-	case len(p.unmarshalerAt) > 0 && !p.untyped && !p.isInlined():
-		l.checkBeside(p, p.unmarshalerAt, "unmarshaler")
-	}
-}
-
-// checkMarshaled checks what JSON does with the result of a marshaler. It does not look at the parts
-// of p, because they are the marshaler's business.
-func (l *losses) checkMarshaled(p part) {
-	switch {
-	case len(p.marshalerAt) > 0:
-		from := p.marshalerAt[0]
-		l.checkBeside(p, []int{from}, "marshaler")
-		l.take(step{name: "." + p.Type().Field(from).Name}, part{Value: p.Field(from), untyped: p.untyped})
-	case p.untyped && hasLargeInteger(encoded(p.Value)):
-		l.add(p, "", isRounded)
-	case !p.untyped && !p.unmarshals && p.hasInvisibleData() && !bytes.Equal(encoded(p.Value), encoded(reflect.Zero(p.Type()))):
-		l.add(p, "", fmt.Sprintf(isInvisible, p.Type()))
-	}
-}
-
-// checkBeside checks the other fields of a struct that gets a method from the embedded field with
-// this index sequence.
-func (l *losses) checkBeside(p part, embedded []int, method string) {
-	for _, f := range p.fields {
-		n := min(len(embedded), len(f.Index))
-		if slices.Equal(f.Index[:n], embedded[:n]) {
-			continue
-		}
-		if v, err := p.FieldByIndexErr(f.Index); err == nil && !isEmpty(v) && !f.omits(v) {
-			l.add(p, f.Name, fmt.Sprintf(isBesideMethod, method, p.Type().FieldByIndex(embedded).Name))
+	marshaled := p.isMarshaled()
+	if f.methodSource != nil && (marshaled || !(f.marshals || p.untyped)) {
+		if l := lossBeside(p, f.methodSource); l != nil {
+			return l
 		}
 	}
+	switch {
+	case p.untyped && (isLargeInteger(p) || (marshaled && p.field != mapKey && hasLargeInteger(encoded(p.Value)))):
+		return lost(isRounded)
+	case marshaled && (p.untyped || f.unmarshals || bytes.Equal(encoded(p.Value), encoded(p.back))):
+		return nil
+	case p.lacksInvisibleData():
+		return lost(isInvisible, p.Type())
+	case marshaled: // its parts are the marshaler's business
+		return nil
+	case p.Kind() == reflect.Interface && p.back.IsValid() && encoded(p.back) != nil && findLoss(part{Value: p.back, untyped: true}) != nil:
+		return nil // only an unmarshaler can have put such a value into the copy
+	}
+	return p.firstLoss(findLoss)
 }
 
-func (p part) hasInvisibleData() bool {
-	return slices.ContainsFunc(p.invisible, func(i int) bool { return !isEmpty(p.Field(i)) })
+// lossBeside checks the other fields of a struct that gets a method from an embedded field. Such a method
+// knows no other field.
+func lossBeside(p part, source *reflect.StructField) *loss {
+	return p.firstLoss(func(other part) *loss {
+		n := min(len(source.Index), len(other.field.Index))
+		if slices.Equal(other.field.Index[:n], source.Index[:n]) || !other.isGone() {
+			return nil
+		}
+		return lost(isBesideMethod, source.Name)
+	})
+}
+
+// lacksInvisibleData reports whether p has data that JSON cannot see, and its copy has none.
+func (p part) lacksInvisibleData() bool {
+	hasData := func(v reflect.Value) bool {
+		return v.IsValid() && slices.ContainsFunc(factsOf(v.Type()).invisible, func(i int) bool { return !isEmpty(v.Field(i)) })
+	}
+	return p.Kind() == reflect.Struct && hasData(p.Value) && !hasData(p.back)
 }
 
 // maxExact is the end of the integers that a float64 has without a gap.

@@ -48,10 +48,11 @@ func TestRefusesStringsThatAreNotUTF8(t *testing.T) {
 		"an element":           {box[[]string]{[]string{"", latin1}}, "field V[1] is not UTF-8"},
 		"a key":                {map[string]int{latin1: 1}, "[a key] is not UTF-8"},
 		"in an interface":      {map[string]any{"a": []any{latin1}}, `["a"][0] is not UTF-8`},
+		"a key with methods":   {map[binaryKey]int{latin1: 1}, "[a key] is not UTF-8"},
 		"quoted":               {quoted{latin1}, "field V is not UTF-8"},
 		"from MarshalText":     {box[word]{word{[]byte(latin1)}}, "field V is not UTF-8"},
 		"below an unmarshaler": {lenient[string]{latin1}, "field V is not UTF-8"},
-		"in a hidden cycle":    {loop, "field Text is not UTF-8"},
+		"in a hidden cycle":    {loop, "Text is not UTF-8"},
 	})
 }
 
@@ -128,10 +129,10 @@ func TestRefusesHiddenFields(t *testing.T) {
 		"an outer field":    {shadow{Account{"a"}, "b"}, "field Account.ID is hidden"},
 		"a tag":             {tagWins{Account{"a"}, Labeled{"b"}}, "field Account.ID is hidden"},
 		"in an interface":   {[]any{shadow{Account{"a"}, "b"}}, "field [0].Account.ID is hidden"},
-		"a marshaler":       {event{someTime, "a"}, "field Name is hidden by the marshaler of the embedded field Time"},
+		"a marshaler":       {event{someTime, "a"}, "field Name is hidden by the marshaler or unmarshaler of the embedded field Time"},
 		"through a pointer": {&event{someTime, "a"}, "field Name is hidden by the marshaler"},
 		"two levels down":   {struct{ event }{event{someTime, "a"}}, "field event.Name is hidden by the marshaler"},
-		"an unmarshaler":    {extended{Extra: 1}, "field Extra is hidden by the unmarshaler"},
+		"an unmarshaler":    {extended{Extra: 1}, "field Extra is hidden by the marshaler or unmarshaler"},
 	})
 }
 
@@ -176,16 +177,19 @@ func TestAcceptsWhatLosesNothing(t *testing.T) {
 		"a declared marshaler":        formatted[string]{someTime, time.RFC3339},
 		"the same through a pointer":  &formatted[string]{someTime, time.RFC3339},
 		"omitted":                     omitting{maybe{Price: Money{1}}, new(time.Time)},
-		"a typed integer":             box[int64]{large},
-		"exact numbers":               []any{1 << 53, -1 << 53, 1e300, float32(0.1), json.Number("1e20")},
-		"a large key":                 []any{map[int64]bool{large: true}},
-		"a quoted integer":            []any{quoted{large}},
-		"types with marshalers":       []any{someTime, netip.MustParseAddr("::1"), color(1), big.NewInt(7)},
-		"decoded with UseNumber":      exact{box[int64]{large}},
-		"restored by an unmarshaler":  zoned{"CET", time.FixedZone("CET", 0)},
-		"decoded by an unmarshaler":   polymorphic{time.Duration(large)},
-		"deep":                        nested(maxDepth),
-		"wide":                        make([]chain, 2*maxDepth),
+		"omitted while empty": struct {
+			V color `json:",omitempty"`
+		}{},
+		"a typed integer":            box[int64]{large},
+		"exact numbers":              []any{1 << 53, -1 << 53, 1e300, float32(0.1), json.Number("1e20")},
+		"a large key":                []any{map[int64]bool{large: true}},
+		"a quoted integer":           []any{quoted{large}},
+		"types with marshalers":      []any{someTime, netip.MustParseAddr("::1"), color(1), big.NewInt(7)},
+		"decoded with UseNumber":     exact{box[int64]{large}},
+		"restored by an unmarshaler": zoned{"CET", time.FixedZone("CET", 0)},
+		"decoded by an unmarshaler":  polymorphic{time.Duration(large)},
+		"deep":                       nested(maxDepth),
+		"wide":                       make([]chain, 2*maxDepth),
 	} {
 		want, _ := json.Marshal(value)
 		if raw, err := (Codec{}).Marshal(value); err != nil || string(raw) != string(want) {

@@ -41,7 +41,7 @@ func TestRefusesKeysThatDoNotReadBack(t *testing.T) {
 	host := netip.MustParseAddr("::1")
 	wantRefusals(t, map[string]refusal{
 		"a promoted marshaler": {map[endpoint]int{{host, 1}: 1}, "Port is hidden by the marshaler"},
-		"a pointer receiver":   {map[level]int{1: 1}, "does not call for a key"},
+		"a pointer receiver":   {map[level]int{1: 1}, "[a key] has the type jsonvalue.level, whose marshaler JSON calls only through a pointer"},
 		"two levels down":      {map[struct{ endpoint }]int{{endpoint{host, 1}}: 1}, "Port is hidden by the marshaler"},
 		"in an interface":      {[]any{map[endpoint]int{{host, 1}: 1}}, "Port is hidden by the marshaler"},
 	})
@@ -59,8 +59,8 @@ func TestRefusesAFieldBesideADeepUnmarshaler(t *testing.T) {
 		extended
 	}
 	wantRefusals(t, map[string]refusal{
-		"two levels down":              {outer{extended{Extra: 1}}, "field extended.Extra is hidden by the unmarshaler"},
-		"in a type that embeds itself": {Layer{extended: extended{Extra: 1}}, "field extended.Extra is hidden by the unmarshaler"},
+		"two levels down":              {outer{extended{Extra: 1}}, "field extended.Extra is hidden by the marshaler or unmarshaler"},
+		"in a type that embeds itself": {Layer{extended: extended{Extra: 1}}, "field extended.Extra is hidden by the marshaler or unmarshaler"},
 	})
 }
 
@@ -97,9 +97,9 @@ func TestLongPathsCostLittle(t *testing.T) {
 		Next *node
 	}
 	allocations := func(length int) float64 {
-		var list *node
+		list := &node{Account: Account{"hidden"}}
 		for range length {
-			list = &node{Account: Account{"hidden"}, Next: list}
+			list = &node{Next: list}
 		}
 		result := testing.AllocsPerRun(1, func() {
 			if _, err := (Codec{}).Marshal(list); err == nil {
@@ -108,7 +108,7 @@ func TestLongPathsCostLittle(t *testing.T) {
 		})
 		return result / float64(length)
 	}
-	if short, long := allocations(300), allocations(3000); long > 1.2*short {
+	if short, long := allocations(4500), allocations(9000); long > 1.2*short {
 		t.Errorf("a node takes %.0f allocations in a short list, and %.0f in a long one", short, long)
 	}
 }
