@@ -4,8 +4,6 @@ import (
 	"crypto/aes"
 	"crypto/cipher"
 	"crypto/subtle"
-	"encoding/base64"
-	"fmt"
 	"hash/maphash"
 	"sync/atomic"
 )
@@ -25,10 +23,10 @@ type cursorKey struct {
 	box cipher.AEAD
 }
 
-// indexCursors seals and opens the cursors for one direction of an index.
+// indexCursors seals and opens the cursors of an index, for a page in one direction.
 type indexCursors struct {
 	index   string
-	listing []byte // is authenticated with each cursor
+	reverse bool
 	cache   *atomic.Pointer[cursorKey]
 	key     *cursorKey // from the cache until useKey is called; may be nil until then
 }
@@ -38,7 +36,7 @@ func (t IndexedTable[T]) newIndexCursors(index string, reverse bool) *indexCurso
 	cache := &cursorKeys[maphash.String(listSeed, prefix+t.listKey())%uint64(len(cursorKeys))]
 	return &indexCursors{
 		index:   index,
-		listing: fmt.Appendf(nil, "%s/%t", index, reverse),
+		reverse: reverse,
 		cache:   cache,
 		key:     cache.Load(),
 	}
@@ -67,15 +65,16 @@ func (c *indexCursors) useKey(raw []byte) (changed bool, err error) {
 
 // seal encrypts a position, which is the key of a row without the prefix of its index.
 func (c *indexCursors) seal(position string) []byte {
-	return c.key.box.Seal(nil, nil, []byte(position), c.listing)
+	return c.key.box.Seal(nil, nil, []byte(position), listing(c.index, c.reverse))
 }
 
-// open returns the position in a cursor. ok is false unless c's key has sealed it for this listing.
-func (c *indexCursors) open(cursor string) (position string, ok bool) {
-	sealed, err := base64.RawURLEncoding.DecodeString(cursor)
-	if err != nil || c.key == nil {
-		return "", false
+// open returns the place of a cursor. ok is false unless c's key has sealed it for this index.
+func (c *indexCursors) open(cursor string) (place pageEnd, ok bool) {
+	if c.key == nil {
+		return place, false
 	}
-	opened, err := c.key.box.Open(nil, nil, sealed, c.listing)
-	return string(opened), err == nil
+	return openCursor(cursor, func(sealed []byte, reverse bool) (string, bool) {
+		opened, err := c.key.box.Open(nil, nil, sealed, listing(c.index, reverse))
+		return string(opened), err == nil
+	})
 }

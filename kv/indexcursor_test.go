@@ -81,3 +81,36 @@ func TestCursorOfAnotherRange(t *testing.T) {
 		}
 	})
 }
+
+func TestCursorInBothDirections(t *testing.T) {
+	onBoth(t, func(t *testing.T, s kv.KV) {
+		table := users(s, byEmail)
+		for _, key := range strings.Fields("a b c d e") {
+			put(t, table, key, user{Email: key})
+		}
+		for _, index := range []string{"", "email"} {
+			page := func(cursor, want string, opts ...kv.ScanOption) (next string) {
+				t.Helper()
+				entries, next, err := table.Page(t.Context(), index, kv.All(), cursor, 2, opts...)
+				must(t, err)
+				got := ""
+				for _, e := range entries {
+					got += e.Key
+				}
+				if got != want {
+					t.Errorf("index %q: the page has %q, want %q", index, got, want)
+				}
+				return next
+			}
+			afterD := page(page("", "ab"), "cd")
+			beforeC := page(afterD, "dc", kv.Reverse())
+			page(beforeC, "cd")
+			if next := page(beforeC, "ba", kv.Reverse()); next != "" {
+				t.Errorf("index %q: there is a page before the first", index)
+			}
+			if _, _, err := table.Page(t.Context(), index, kv.From("e"), afterD, 2, kv.Reverse()); !errors.Is(err, kv.ErrInvalidCursor) {
+				t.Errorf("index %q: a cursor past the range gives %v", index, err)
+			}
+		}
+	})
+}

@@ -305,7 +305,6 @@ func TestPages(t *testing.T) {
 		}
 		try(other, "age", cursor)
 		try(table, "email", cursor)
-		try(table, "age", cursor, kv.Reverse())
 		for _, changed := range []string{"!", "AA", cursor[4:], cursor + "AAAA"} {
 			try(table, "age", changed)
 		}

@@ -343,6 +343,7 @@ func (m *migration[T]) prepare(item Item) (*recordWrite[T], error) {
 		return nil, err
 	}
 	w.Lease = item.Lease
+	w.raw = m.records.keepUnknown(item.Value, w.raw)
 	m.prepared[version] = w
 	return w, nil
 }

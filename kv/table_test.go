@@ -103,7 +103,7 @@ func TestTablePages(t *testing.T) {
 		}
 		_, cursor, err := table.Page(ctx, kv.All(), "", 1)
 		must(t, err)
-		for _, bad := range []string{"!", "AA", cursor + "A", cursor} {
+		for _, bad := range []string{"!", "AA", cursor + "A"} {
 			_, _, err := table.Page(ctx, kv.All(), bad, 1, kv.Reverse())
 			refused[int](t, kv.ErrInvalidCursor)(0, err)
 		}

@@ -20,6 +20,14 @@ type Resealer interface {
 	Reseal(stored []byte) ([]byte, error)
 }
 
+// Codec gives a table the plain bytes behind a codec of package encrypt.
+type Codec interface {
+	Encrypt(plain []byte) []byte
+	Decrypt(stored []byte) ([]byte, error)
+	// IsJSON reports whether the plain bytes have the default encoding.
+	IsJSON() bool
+}
+
 // Describe returns what to show in place of an encrypted value.
 func Describe(value []byte) string { return fmt.Sprintf("(encrypted, %d bytes)", len(value)) }
 
