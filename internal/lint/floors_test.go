@@ -13,7 +13,7 @@ import (
 var floors = [][]string{
 	{"internal/base", "kv", "tuple", "api"},
 	{"internal/command", "internal/rpc", "internal/kvimpl", "archive"},
-	{"store", "transport", "client", "queue", "concurrency", "encrypt", "tlsfiles", "protocodec"},
+	{"store", "transport", "client", "queue", "concurrency", "encrypt", "blob", "tlsfiles", "protocodec"},
 	{"internal/member", "internal/bridge", "internal/inventory"},
 	{"internal/serve", "internal/upkeep"},
 	{"."},
