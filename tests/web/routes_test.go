@@ -65,7 +65,7 @@ func TestSizes(t *testing.T) {
 		}
 		large := strings.Repeat("v", 1<<20+1)
 		s.want(413, notDone+`"TOO_LARGE"`, "PUT /v1/keys/large", large)
-		s.want(413, "", "PUT /v1/keys/large", large, "Expect", "100-continue")
+		s.want(413, "package blob", "PUT /v1/keys/large", large, "Expect", "100-continue")
 		if got := s.send("PUT /v1/keys/large", chunked(large)); got.status != 413 {
 			s.Errorf("too many chunks: %+v", got)
 		}

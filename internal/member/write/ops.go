@@ -68,7 +68,7 @@ func (l Limits) checkPut(key string, value []byte) error {
 		return err
 	}
 	if len(value) > l.ValueBytes {
-		return fmt.Errorf("%w: the value is %d bytes long; the limit is %d bytes (MaxValueBytes)", kv.ErrTooLarge, len(value), l.ValueBytes)
+		return fmt.Errorf("%w: the value is %d bytes long; the limit is %d bytes (MaxValueBytes); store larger values with package blob, or with replkv blob put", kv.ErrTooLarge, len(value), l.ValueBytes)
 	}
 	return nil
 }

@@ -135,7 +135,7 @@ func (c *call) checkWhole(body []byte) error {
 }
 
 func (c *call) tooLarge() error {
-	return refuse(kv.ErrTooLarge, "the value has more than %d bytes (MaxValueBytes)", c.ValueBytes)
+	return refuse(kv.ErrTooLarge, "the value has more than %d bytes (MaxValueBytes); store larger values with package blob, or with replkv blob put", c.ValueBytes)
 }
 
 func (c *call) hasBody() bool {
