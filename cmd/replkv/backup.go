@@ -80,7 +80,19 @@ With --encrypt-to, only the checksums are verified, because no plain text may re
 				}
 			}
 		}
-		info, err := saveBackup(name, func(w io.Writer) error { return write(w, total) }, verify)
+		var info replkv.BackupInfo
+		err = saveFile(name, func(f *os.File) error {
+			if err := write(f, total); err != nil {
+				return err
+			}
+			if _, err = f.Seek(0, io.SeekStart); err == nil {
+				info, err = verify(f)
+			}
+			if err != nil {
+				return fmt.Errorf("the backup cannot be read back: %w", err)
+			}
+			return nil
+		})
 		if err != nil {
 			return err
 		}
@@ -91,31 +103,22 @@ With --encrypt-to, only the checksums are verified, because no plain text may re
 	return cmd
 }
 
-// saveBackup writes a backup to a temporary file, verifies it, and renames it to name.
-func saveBackup(name string, write func(io.Writer) error, verify func(io.Reader) (replkv.BackupInfo, error)) (info replkv.BackupInfo, err error) {
+// saveFile calls write with a temporary file, and renames that to name if write succeeds.
+func saveFile(name string, write func(*os.File) error) error {
+	if info, err := os.Stat(name); err == nil && info.IsDir() {
+		return badUsage("%s is a directory: name a file", line(name))
+	}
 	f, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".partial-*")
 	if err != nil {
-		return info, err
+		return err
 	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, os.Remove(f.Name()))
-		}
-	}()
-	defer f.Close()
-	if err := errors.Join(write(f), f.Sync()); err != nil {
-		return info, err
+	if err = errors.Join(write(f), f.Sync(), f.Close()); err == nil {
+		err = os.Rename(f.Name(), name)
 	}
-	if _, err := f.Seek(0, io.SeekStart); err != nil {
-		return info, err
+	if err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
 	}
-	if info, err = verify(f); err != nil {
-		return info, fmt.Errorf("the backup cannot be read back: %w", err)
-	}
-	if err := errors.Join(f.Close(), os.Rename(f.Name(), name)); err != nil {
-		return info, err
-	}
-	return info, syncDir(filepath.Dir(name))
+	return syncDir(filepath.Dir(name))
 }
 
 func (a *app) verifyCommand() *cobra.Command {
@@ -275,9 +278,8 @@ func membersText(members []replkv.Member) string {
 	return strings.Join(out, ",")
 }
 
-// openBackup opens a file, or stdin if the name is "-". The returned reader decrypts it if
-// necessary, and displays its progress.
-func (a *app) openBackup(name, what string, keys *cli.Keys) (io.ReadCloser, error) {
+// openInput opens a file, or stdin if the name is "-". The returned reader displays its progress.
+func (a *app) openInput(name, what string) (*countedFile, error) {
 	in, total := io.NopCloser(a.in), int64(0)
 	if name != "-" {
 		f, err := os.Open(input.File(name))
@@ -290,14 +292,23 @@ func (a *app) openBackup(name, what string, keys *cli.Keys) (io.ReadCloser, erro
 		in = f
 	}
 	p := a.progress(what, total)
-	plain, encrypted, err := keys.Plain(remote, name, io.TeeReader(in, p))
-	counted := &countedFile{plain, in, p}
+	return &countedFile{io.TeeReader(in, p), in, p}, nil
+}
+
+// openBackup is like openInput, and decrypts the file if necessary.
+func (a *app) openBackup(name, what string, keys *cli.Keys) (io.ReadCloser, error) {
+	counted, err := a.openInput(name, what)
+	if err != nil {
+		return nil, err
+	}
+	var encrypted bool
+	counted.Reader, encrypted, err = keys.Plain(remote, name, counted.Reader)
 	if err != nil {
 		return nil, errors.Join(err, counted.Close())
 	}
-	if f, ok := in.(*os.File); ok && !encrypted {
+	if f, ok := counted.in.(*os.File); ok && !encrypted {
 		if _, err := f.Seek(0, io.SeekStart); err == nil {
-			counted.Reader = io.TeeReader(f, p)
+			counted.Reader = io.TeeReader(f, counted.p)
 			return &seekableFile{counted, f, f}, nil
 		}
 	}

@@ -24,7 +24,8 @@ Output:
   space. Errors and JSON have escapes for characters that are not printable. Suggested commands are
   quoted for a POSIX shell.
 
-  Only their owner can read the files of backup and debug bundle. "backup -" refuses a terminal.`
+  Only their owner can read the files of backup, blob get and debug bundle. "backup -" and blob get
+  refuse a terminal.`
 
 // configHelp is the part of the help of serve that describes the syntax of its file.
 const configHelp = `The file of --config has one "name = value" in each line, and accepts these forms too:

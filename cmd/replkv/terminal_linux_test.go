@@ -58,6 +58,8 @@ func TestTerminal(t *testing.T) {
 	}
 	go io.Copy(io.Discard, screen)
 	do(tty, exitUsage, "backup", "-")
+	do(io.Discard, 0, "blob", "put", "files/", "a", tempFile(t, "\x1b[2J"))
+	do(tty, exitUsage, "blob", "get", "files/", "a")
 	null, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
 	if err != nil {
 		t.Fatal(err)

@@ -10,7 +10,7 @@ import (
 // changing has the commands that print after they have changed something. If only that fails, their
 // exit code must not say that nothing was changed.
 var changing = []string{
-	"set", "add", "del", "txn", "import", "copy", "queue retry", "queue discard", "index drop",
+	"set", "add", "del", "txn", "import", "copy", "blob put", "queue retry", "queue discard", "index drop",
 	"member add", "member replace", "member promote", "member rm", "member lead", "compact", "scrub", "accept", "upgrade", "bench", "debug bundle",
 	"backup", "restore", "recover", "archive retire",
 }

@@ -26,6 +26,8 @@ func TestExitCodeIfOnlyPrintingFails(t *testing.T) {
 		{[]string{"import"}, exitUnknown},
 		{[]string{"backup", filepath.Join(dir, "backup")}, exitUnknown},
 		{[]string{"backup", "-"}, exitFailed},
+		{[]string{"blob", "put", "files/", "a", "-"}, exitUnknown},
+		{[]string{"blob", "get", "files/", "a"}, exitFailed},
 		{[]string{"get", "k"}, exitFailed},
 		{[]string{"member", "ls"}, exitFailed},
 	} {
