@@ -77,7 +77,7 @@ func (old oldValues) read(ctx context.Context, db kv.KV, keys []string) error {
 	for _, key := range keys {
 		get := kv.GetOp(kv.Key(key))
 		get.KeysOnly = true
-		txn.Then = append(txn.Then, get, kv.TxnOp(kv.Txn{If: isEncrypted(key)}))
+		txn.Then = append(txn.Then, get, kv.TxnOp(kv.Txn{If: records.ValueBegins(key, sealed.Magic)}))
 	}
 	res, err := db.Txn(ctx, txn)
 	if errors.Is(err, kv.ErrTooLarge) {
@@ -101,16 +101,6 @@ func (old oldValues) add(item kv.Item, encrypted bool) {
 		encrypted: encrypted,
 		expires:   item.Lease != 0,
 	}
-}
-
-// isEncrypted returns conditions that hold if a key's value continues sealed.Magic.
-func isEncrypted(key string) []kv.Compare {
-	first, end, _ := kv.Prefix(sealed.Magic).Bounds()
-	above := kv.ValueIs(key, []byte(first))
-	above.Is = kv.Greater
-	below := kv.ValueIs(key, []byte(end))
-	below.Is = kv.Less
-	return []kv.Compare{above, below}
 }
 
 // checkEncryption refuses to replace an encrypted value with a plain one.
@@ -159,7 +149,7 @@ func checkEach(ctx context.Context, db kv.KV, keys []string) error {
 	}
 	var txn kv.Txn
 	for _, key := range keys {
-		txn.Then = append(txn.Then, kv.TxnOp(kv.Txn{If: isEncrypted(key)}))
+		txn.Then = append(txn.Then, kv.TxnOp(kv.Txn{If: records.ValueBegins(key, sealed.Magic)}))
 	}
 	res, err := db.Txn(ctx, txn)
 	for i, r := range res.Results {

@@ -1,6 +1,7 @@
 package records
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"slices"
@@ -85,7 +86,8 @@ func (c *Copier) prune(ctx context.Context, r kv.Range) error {
 	kept, err, more := next()
 	live := kvimpl.NewKeyWalk(ctx, c.DB, r)
 	live.Began = c.Began
-	return live.Each(pageRecords, func(items []kv.Item) error {
+	chunks := map[string][]string{} // by the prefix of their bucket
+	failed := live.Each(pageRecords, func(items []kv.Item) error {
 		var surplus []string
 		for _, item := range items {
 			for more && err == nil && kept.Key < item.Key {
@@ -95,12 +97,39 @@ func (c *Copier) prune(ctx context.Context, r kv.Range) error {
 				return err
 			}
 			// A pause may be what keeps the workers away from a queue that is half restored.
-			if _, kind := inventory.SplitQueueKey(item.Key); kept.Key != item.Key && kind != inventory.PausedKeys && !lockkey.Is(item.Key, item.Lease) {
+			if _, kind := inventory.SplitQueueKey(item.Key); kept.Key == item.Key || kind == inventory.PausedKeys {
+				continue
+			}
+			if at := chunkKey.FindStringIndex(item.Key); at != nil && c.DryRun == nil {
+				bucket := item.Key[:at[0]]
+				chunks[bucket] = append(chunks[bucket], item.Key)
+			} else if !lockkey.Is(item.Key, item.Lease) {
 				surplus = append(surplus, item.Key)
 			}
 		}
 		return c.remove(ctx, surplus)
 	})
+	for bucket, keys := range chunks {
+		if failed == nil {
+			failed = c.removeChunks(ctx, bucket, keys)
+		}
+	}
+	return failed
+}
+
+// removeChunks deletes those of a bucket's chunks that no head and no upload refers to. A head can stay although
+// the source has another one, for example because of IfAbsent, or because a program has just written it.
+func (c *Copier) removeChunks(ctx context.Context, bucket string, keys []string) error {
+	inUse := map[string]bool{}
+	name := len(bucket + "c/") // where a key continues after its folder
+	// One scan reads the heads in n/ and the uploads in u/, so it cannot miss an upload that commits.
+	for item, err := range c.DB.Scan(ctx, kv.Between(bucket+"n/", bucket+"v")) {
+		if err != nil {
+			return err
+		}
+		inUse[cmp.Or(parseHead(item.Value).ID, item.Key[name:])] = true
+	}
+	return c.remove(ctx, slices.DeleteFunc(keys, func(key string) bool { return inUse[key[name:name+idLength]] }))
 }
 
 // remove deletes keys. Like Load, it marks records, and leaves alone the keys of the indexes that

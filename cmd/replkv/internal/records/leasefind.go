@@ -110,7 +110,7 @@ func addLeases(ctx context.Context, items []kv.Item, ids []kv.LeaseID, leases Le
 	for i, item := range items {
 		if at, found := slices.BinarySearch(ids, item.Lease); found {
 			leased[i].Info = infos[at]
-			if infos[at].TTL == 0 {
+			if infos[at].TTL == 0 && parseHead(item.Value).Chunks == 0 { // a blob's chunks have ended with the lease
 				ended = append(ended, &leased[i])
 			}
 		}

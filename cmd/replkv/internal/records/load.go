@@ -252,7 +252,7 @@ func (l *Loader) send(ctx context.Context, records []Record, leases map[kv.Lease
 		}
 		return len(records), nil
 	}
-	w := kv.NewBulkWriter(ctx, l.store)
+	w := kv.NewBulkWriter(ctx, blobStore{l.store, l})
 	defer func() {
 		l.counts.Written += w.Counts().Written
 		l.counts.Existed += w.Counts().Skipped
