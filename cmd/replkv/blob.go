@@ -102,10 +102,10 @@ func checkNewBucket(ctx context.Context, b blob.Bucket) error {
 // blobError adds the blob's name to an error.
 func blobError(name string, err error) error {
 	if sealed.NeedsOtherKeys(err) {
-		err = errors.New("it is encrypted, and only a program with its key can read or replace it; blob rm deletes it")
+		err = errors.New("the blob is encrypted, and only a program with its key can read or replace it; blob rm deletes it")
 	}
 	if err != nil {
-		err = fmt.Errorf("blob %.200q: %w", name, err)
+		err = fmt.Errorf("%w (name %.200q)", err, name)
 	}
 	return err
 }
@@ -149,7 +149,7 @@ func (a *app) getBlob(ctx context.Context, db readable, args []string) error {
 	}
 	write := func(w io.Writer) error {
 		if terminal(w) {
-			return badUsage("it may be binary, and the output is a terminal: name a file, or use a pipe")
+			return badUsage("a blob may be binary, and the output is a terminal: name a file, or use a pipe")
 		}
 		p := a.progress("get", r.Info.Size)
 		defer p.done()

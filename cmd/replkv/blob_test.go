@@ -54,8 +54,8 @@ func TestBlobBytesPassUnchanged(t *testing.T) {
 		wantOnlyFile(t, file, data)
 	}
 	b.call(0, "", "blob", "rm", b.Prefix, "stdin")
-	b.call(exitNotFound, `blob "stdin"`, "blob", "rm", b.Prefix, "stdin")
-	b.call(exitNotFound, `blob "stdin"`, "blob", "get", b.Prefix, "stdin")
+	b.call(exitNotFound, `name "stdin"`, "blob", "rm", b.Prefix, "stdin")
+	b.call(exitNotFound, `name "stdin"`, "blob", "get", b.Prefix, "stdin")
 	b.wantChunks(5)
 }
 
@@ -125,7 +125,7 @@ func TestBlobPutLosesNothing(t *testing.T) {
 	changesNothing(t, b.db, exitFailed, "no such file", put("a", file+".missing")...)
 	changesNothing(t, b.db, exitFailed, "is a directory", put("a", t.TempDir())...)
 	changesNothing(t, b.db, exitUsage, "empty", put("", file)...)
-	changesNothing(t, b.db, exitFailed, "MaxKeyBytes", put(strings.Repeat("x", 70_000), file)...)
+	changesNothing(t, b.db, exitFailed, "too large", put(strings.Repeat("x", 70_000), file)...)
 	changesNothing(t, b.db, exitUsage, "missing FILE", "blob", "put", b.Prefix, "a")
 
 	ctx, cancel := context.WithCancel(t.Context())

@@ -349,3 +349,18 @@ func TestCredentialRestoresItsOwnBlobs(t *testing.T) {
 	b.want("a", noise(1, chunkBytes))
 	b.wantChunks(1)
 }
+
+func TestRestoreRefusesAPlainBlobOverAnEncryptedOne(t *testing.T) {
+	eachRestore(t, func(b testBucket, save func() []string) {
+		b.put("a", noise(1, chunkBytes))
+		restore := save()
+		encrypted := b
+		encrypted.Cipher = testCipher(b.t)
+		encrypted.put("a", noise(2, chunkBytes))
+		b.call(exitUnknown, "--force", restore...)
+		encrypted.want("a", noise(2, chunkBytes))
+		b.call(0, "", append(restore, "--force")...)
+		b.want("a", noise(1, chunkBytes))
+		b.wantChunks(1)
+	})
+}

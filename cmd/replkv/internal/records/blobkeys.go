@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"regexp"
 	"strconv"
+
+	"github.com/replkv/replkv/internal/base/sealed"
 )
 
 // This file knows the stored format of package blob, which docs/internals/format.md describes.
@@ -28,12 +30,15 @@ type head struct {
 	ID     string
 	Size   int64
 	Chunks int64
-	start  string // the group of headLine
+
+	start     string // the group of headLine
+	encrypted bool
 }
 
 func parseHead(value []byte) (h head) {
 	if m := headLine.FindSubmatch(value); m != nil && json.Unmarshal(m[0], &h) == nil {
 		h.start = string(m[1])
+		h.encrypted = sealed.Is(value[len(m[0]):]) // a Cipher also encrypts an empty tail
 	}
 	return h
 }

@@ -72,20 +72,25 @@ func (s blobStore) prepareHead(ctx context.Context, key string, set kv.Op) (t kv
 	if kept.start == "" {
 		return t, nil
 	}
-	_, n, err := s.findChunks(ctx, key, kept)
-	if n != kept.Chunks {
-		if err == nil && set.Lease != 0 { // the chunks may have expired
-			_, err = s.loader.presumed(ctx, set.Lease)
-		}
-		return t, cmp.Or(err, fmt.Errorf("%w: the blob has %d of its %d chunks, which must come before this key in the input; "+
-			"if a program has just replaced the blob, repeat the command", kv.ErrConflict, n, kept.Chunks))
-	}
+	// This comes before the count, so that the conditions fail if a program deletes the counted chunks.
 	item, err := s.Get(ctx, key)
 	if err != nil && !errors.Is(err, kv.ErrNotFound) {
 		return t, err
 	}
 	gone := parseHead(item.Value)
 	stays := s.loader.IfAbsent && err == nil
+	if gone.encrypted && !kept.encrypted && !stays && !s.loader.Force {
+		return t, fmt.Errorf("%w: the blob is encrypted, and the command would store plain text, which the application may be unable to read; "+
+			"give --force to replace it", kv.ErrInvalidArgument)
+	}
+	_, n, err := s.findChunks(ctx, key, kept)
+	if n < kept.Chunks {
+		if err == nil && set.Lease != 0 { // the chunks may have expired
+			_, err = s.loader.presumed(ctx, set.Lease)
+		}
+		return t, cmp.Or(err, fmt.Errorf("%w: the blob has %d of its %d chunks, which must come before this key in the input; "+
+			"if a program has just replaced the blob, repeat the command", kv.ErrConflict, n, kept.Chunks))
+	}
 	t.If = ValueBegins(key, gone.start) // unlike the revision, this survives a busy appender
 	if gone.start == "" || stays && gone.ID == kept.ID {
 		t.If = []kv.Compare{kv.RevisionIs(key, item.ModRevision)}
