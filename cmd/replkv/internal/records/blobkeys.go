@@ -13,13 +13,16 @@ import (
 
 const (
 	idLength       = 26
-	endLength      = 16 // the hex digits that end the key of a chunk
-	cipherOverhead = 57 // an encrypted chunk is this much longer than its content
+	endLength      = 16      // the hex digits that end the key of a chunk
+	tailBytes      = 4 << 10 // each chunk is larger
+	cipherOverhead = 57      // an encrypted chunk is this much longer than its content
 )
 
 var (
 	// chunkKey matches what follows the bucket's prefix in the key of a chunk.
 	chunkKey = regexp.MustCompile(`c/[A-Z2-7]{26}/[0-9a-f]{16}$`)
+	// uploadKey is the same for the two keys of an upload.
+	uploadKey = regexp.MustCompile(`u/[A-Z2-7]{26}(/alive)?$`)
 	// headLine matches the first line of a head. Its group stays the same while the head refers to the
 	// same folder of chunks, or to none.
 	headLine = regexp.MustCompile(`^(\{"chunked":(?:false|true,"id":"[A-Z2-7]{26})).*\n`)
@@ -41,6 +44,11 @@ func parseHead(value []byte) (h head) {
 		h.encrypted = sealed.Is(value[len(m[0]):]) // a Cipher also encrypts an empty tail
 	}
 	return h
+}
+
+// isChunk also checks the size, because an application's own keys can have the form of a chunk's.
+func isChunk(key string, value []byte) bool {
+	return len(value) > tailBytes && chunkKey.MatchString(key)
 }
 
 // keyAt returns the key of a chunk that ends at offset.

@@ -97,13 +97,17 @@ func (c *Copier) prune(ctx context.Context, r kv.Range) error {
 				return err
 			}
 			// A pause may be what keeps the workers away from a queue that is half restored.
-			if _, kind := inventory.SplitQueueKey(item.Key); kept.Key == item.Key || kind == inventory.PausedKeys {
+			if _, kind := inventory.SplitQueueKey(item.Key); kept.Key == item.Key || kind == inventory.PausedKeys || lockkey.Is(item.Key, item.Lease) {
+				continue
+			}
+			// An upload may still be running. If it is not, package blob sweeps it with all its chunks.
+			if at := uploadKey.FindStringIndex(item.Key); at != nil && chunks[item.Key[:at[0]]] != nil {
 				continue
 			}
 			if at := chunkKey.FindStringIndex(item.Key); at != nil && c.DryRun == nil {
 				bucket := item.Key[:at[0]]
 				chunks[bucket] = append(chunks[bucket], item.Key)
-			} else if !lockkey.Is(item.Key, item.Lease) {
+			} else {
 				surplus = append(surplus, item.Key)
 			}
 		}
@@ -138,7 +142,7 @@ func (c *Copier) remove(ctx context.Context, keys []string) error {
 	if err := c.store.FindImported(ctx, keys); err != nil {
 		return err
 	}
-	w := kv.NewBulkWriter(ctx, c.store)
+	w := kv.NewBulkWriter(ctx, blobStore{c.store, &c.Loader})
 	for _, key := range slices.DeleteFunc(keys, c.store.Superseded) {
 		if c.DryRun != nil {
 			c.counts.Deleted++

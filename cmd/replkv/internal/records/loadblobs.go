@@ -30,7 +30,7 @@ func (s blobStore) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
 	var mu sync.Mutex // protects t
 	_, err := concurrently(t.Then, func(op kv.Op) error {
 		key, _ := op.Range.Single()
-		if chunkKey.MatchString(key) {
+		if isChunk(key, op.Value) {
 			return s.checkChunk(ctx, key, op.Value)
 		}
 		more, err := s.prepareHead(ctx, key, op)
@@ -65,11 +65,12 @@ func (s blobStore) checkChunk(ctx context.Context, key string, value []byte) err
 	return nil
 }
 
-// prepareHead returns what a batch needs in addition if set writes a head. The branch Else runs if IfAbsent
+// prepareHead returns what a batch needs in addition if op writes or deletes a head. The branch Else runs if IfAbsent
 // leaves the cluster's head alone.
-func (s blobStore) prepareHead(ctx context.Context, key string, set kv.Op) (t kv.Txn, _ error) {
-	kept := parseHead(set.Value)
-	if kept.start == "" {
+func (s blobStore) prepareHead(ctx context.Context, key string, op kv.Op) (t kv.Txn, _ error) {
+	kept := parseHead(op.Value)
+	deletes := op.Kind == kv.OpDelete
+	if kept.start == "" && !deletes || !strings.Contains(key, "n/") {
 		return t, nil
 	}
 	// This comes before the count, so that the conditions fail if a program deletes the counted chunks.
@@ -78,15 +79,18 @@ func (s blobStore) prepareHead(ctx context.Context, key string, set kv.Op) (t kv
 		return t, err
 	}
 	gone := parseHead(item.Value)
-	stays := s.loader.IfAbsent && err == nil
-	if gone.encrypted && !kept.encrypted && !stays && !s.loader.Force {
+	if deletes && gone.start == "" {
+		return t, nil
+	}
+	stays := s.loader.IfAbsent && err == nil && !deletes
+	if gone.encrypted && !kept.encrypted && !stays && !deletes && !s.loader.Force {
 		return t, fmt.Errorf("%w: the blob is encrypted, and the command would store plain text, which the application may be unable to read; "+
 			"give --force to replace it", kv.ErrInvalidArgument)
 	}
 	_, n, err := s.findChunks(ctx, key, kept)
 	if n < kept.Chunks {
-		if err == nil && set.Lease != 0 { // the chunks may have expired
-			_, err = s.loader.presumed(ctx, set.Lease)
+		if err == nil && op.Lease != 0 { // the chunks may have expired
+			_, err = s.loader.presumed(ctx, op.Lease)
 		}
 		return t, cmp.Or(err, fmt.Errorf("%w: the blob has %d of its %d chunks, which must come before this key in the input; "+
 			"if a program has just replaced the blob, repeat the command", kv.ErrConflict, n, kept.Chunks))

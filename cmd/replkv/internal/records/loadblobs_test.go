@@ -150,3 +150,71 @@ func TestBlobMayExpireDuringItsImport(t *testing.T) {
 		}
 	})
 }
+
+func TestCopyDeletesBesideWritersOfBlobs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		source, db := replkvtest.Open(t), replkvtest.Open(t)
+		_, err := source.Set(t.Context(), "other", nil)
+		succeeds(t, err)
+		files := blob.Bucket{Store: db}
+		putLetters(t, db, "o")
+		r, w := io.Pipe()
+		uploaded := make(chan error, 1)
+		go func() {
+			_, err := files.Put(t.Context(), "a", r)
+			r.Close()
+			uploaded <- err
+		}()
+		third := strings.Repeat("u", blobBytes/3)
+		io.WriteString(w, third)
+		began, err := db.Revision(t.Context())
+		succeeds(t, err)
+		io.WriteString(w, third)
+		putLetters(t, db, "n") // the head is older than the copy, and its chunks are newer
+
+		c := Copier{
+			Loader:   Loader{DB: db, Notes: io.Discard, Progress: func(Counts) {}},
+			Source:   source,
+			Prefixes: []string{""},
+			Delete:   true,
+			Began:    began,
+		}
+		succeeds(t, c.Copy(t.Context()))
+		if _, err := files.Stat(t.Context(), "a"); !errors.Is(err, kv.ErrNotFound) {
+			t.Errorf("Stat returns %v, want the blob deleted", err)
+		}
+		io.WriteString(w, third)
+		w.Close()
+		if err := <-uploaded; err != nil {
+			t.Errorf("the upload has failed: %v", err)
+		}
+		wantCount(t, db, 8) // the other key, and the upload's head and chunks
+		wantLetters(t, db, "u")
+	})
+}
+
+func TestOtherKeysAreNotTakenForThoseOfBlobs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const id = "EDILLYZKOUWXLUVSRIPVGL3ZUB"
+		c, db := newCopier(t, 1)
+		lease, err := db.Grant(t.Context(), time.Hour)
+		succeeds(t, err)
+		set := func(s kv.KV, key, letter string, opts ...kv.SetOption) {
+			_, err := s.Set(t.Context(), key, []byte(strings.Repeat(letter, 100)), opts...)
+			succeeds(t, err)
+		}
+		set(c.Source, "t/topic/"+id+"/0000000000000001", "o")
+		set(db, "t/topic/"+id+"/0000000000000001", "n")
+		set(db, "t/topic/"+id+"/0000000000000002", "n")
+		set(db, "t/menu/"+id, "n")
+		set(db, "t/admin/ann", "n")
+		set(db, fmt.Sprintf("t/sync/%s/%016x", id, int64(lease)), "n", kv.WithLease(lease))
+		c.Began, err = db.Revision(t.Context())
+		succeeds(t, err)
+		succeeds(t, c.Copy(t.Context()))
+		if want := (Counts{Written: 2, Deleted: 3}); c.Counts() != want {
+			t.Errorf("got %+v, want %+v", c.Counts(), want)
+		}
+		wantCount(t, db, 3) // the source's keys, and the lock
+	})
+}

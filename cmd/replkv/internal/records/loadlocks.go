@@ -16,5 +16,5 @@ func (l *Loader) isLock(r Record) bool {
 	if worker, ok := inventory.WorkerOf(r.Key); ok {
 		l.busyWorkers[worker] = true
 	}
-	return lockkey.Is(r.Key, r.lease) && !l.busyWorkers[r.Key] && !chunkKey.MatchString(r.Key)
+	return lockkey.Is(r.Key, r.lease) && !l.busyWorkers[r.Key] && !isChunk(r.Key, r.Value)
 }
