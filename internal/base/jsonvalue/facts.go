@@ -31,7 +31,7 @@ type facts struct {
 	// invisible has the indexes of the fields that hold data, and that JSON cannot see. It leaves out
 	// unexported fields beside exported ones, which programs use for state that must not be stored.
 	invisible    []int
-	methodSource *reflect.StructField // see the function; may be nil
+	methodSource *field // the embedded field that provides its marshaler, or else its unmarshaler; may be nil
 }
 
 var known sync.Map // from reflect.Type to *facts
@@ -53,28 +53,32 @@ func factsWithin(t reflect.Type, outer []reflect.Type) *facts {
 	f := &facts{
 		onValue:    marshalersOf(t),
 		onPointer:  marshalersOf(pointer),
-		marshals:   hasMarshaler(pointer),
-		unmarshals: hasUnmarshaler(pointer),
+		marshals:   marshalerOf(pointer).Name != "",
+		unmarshals: unmarshalerOf(pointer).Name != "",
 		element:    anything,
 	}
 	opaque := f.marshals || f.unmarshals
 	switch t.Kind() {
 	case reflect.Interface:
 		f.needsDecoder = t.NumMethod() > 0
-	case reflect.Map:
-		f.needsDecoder = of(t.Key()).needsDecoder
-		fallthrough
-	case reflect.Pointer, reflect.Slice, reflect.Array:
+	case reflect.Map, reflect.Pointer, reflect.Slice, reflect.Array:
 		f.plain = of(t.Elem()).plain
+		f.needsDecoder = of(t.Elem()).marshals && !f.plain // the decoder sets a pointer to nil if the marshaler writes null
+		if t.Kind() == reflect.Map {
+			f.needsDecoder = !isPlainKey(t.Key())
+		}
 		if !opaque {
 			f.hasStructs = of(t.Elem()).hasStructs
 			f.element = elementOf(t.Elem())
 		}
 	case reflect.Struct:
 		f.fields = fieldsOf(t)
-		if opaque {
-			f.methodSource = methodSource(t, f.marshals)
-		} else {
+		switch {
+		case f.marshals:
+			f.methodSource = methodSource(t, marshalerOf)
+		case f.unmarshals:
+			f.methodSource = methodSource(t, unmarshalerOf)
+		default:
 			f.hasStructs = true
 			f.byKey = knownKeys(t, f.fields)
 		}
@@ -83,7 +87,7 @@ func factsWithin(t reflect.Type, outer []reflect.Type) *facts {
 		for _, x := range f.fields {
 			plain := of(x.Type).plain
 			f.plain = f.plain && plain && x.key != "" && !x.hidden
-			f.needsDecoder = f.needsDecoder || x.unsettable || (x.quoted && !plain)
+			f.needsDecoder = f.needsDecoder || x.unsettable || (!plain && (x.quoted || !x.IsExported()))
 		}
 	default:
 		f.plain = true
@@ -92,4 +96,10 @@ func factsWithin(t reflect.Type, outer []reflect.Type) *facts {
 	f.plain = (f.plain && !f.needsDecoder) || t == timeType
 	known.Store(t, f)
 	return f
+}
+
+// isPlainKey reports whether each key of this type reads back from a map.
+func isPlainKey(t reflect.Type) bool {
+	zero := reflect.Zero(t)
+	return (t.Kind() == reflect.String || zero.CanInt() || zero.CanUint()) && factsOf(t).plain
 }

@@ -54,7 +54,7 @@ func appendFields(fields []*field, parent *field, structs []reflect.Type) []*fie
 		default:
 			before := len(fields)
 			fields = appendFields(fields, f, append(structs, inner))
-			if len(fields) == before && (f.IsExported() || hasMarshaler(reflect.PointerTo(inner))) {
+			if len(fields) == before && (f.IsExported() || marshalerOf(reflect.PointerTo(inner)).Name != "") {
 				f.key = "" // it has no field that JSON can see, so only its own data is of interest
 				fields = append(fields, f)
 			}

@@ -40,7 +40,7 @@ func keepInObject(stored, raw []byte, t reflect.Type) []byte {
 		if members[key] != nil {
 			members[key] = Keep(value, members[key], x.Type)
 		} else if x.omitZero && x.in(reflect.Zero(t)).Kind() == reflect.Struct && MayHaveUnknown(value, x.Type) {
-			members[key] = Keep(value, []byte("{}"), x.Type) // unlike a pointer, a struct cannot be removed
+			members[key] = Keep(value, encoded(reflect.Zero(x.Type)), x.Type) // unlike a pointer, a struct cannot be removed
 		}
 	}
 	return encoded(reflect.ValueOf(members))
@@ -91,12 +91,13 @@ func group(list []json.RawMessage, t reflect.Type, by func(reflect.Value) string
 	return groups
 }
 
-// idOf returns the field ID of a struct, or else its Name, by the name in Go or in JSON. It returns ""
-// if both are missing or zero.
+// idOf returns the field ID of a struct, or else its Name, by the name in JSON or in Go. It returns ""
+// if both are missing or zero. The Go name of an embedded struct's field does not count, because that
+// may be the ID of something else.
 func idOf(v reflect.Value) string {
 	for _, name := range []string{"ID", "Name"} {
 		for _, f := range factsOf(v.Type()).fields {
-			if id := f.in(v); !isEmpty(id) && (strings.EqualFold(f.key, name) || strings.HasSuffix(f.Name, "."+name)) {
+			if id := f.in(v); !isEmpty(id) && (strings.EqualFold(f.key, name) || f.Name == "."+name) {
 				return name + string(encoded(id))
 			}
 		}

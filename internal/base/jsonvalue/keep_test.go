@@ -125,6 +125,24 @@ func TestKeepsMembersOfTheSameElement(t *testing.T) {
 	}
 }
 
+func TestIDOfAnEmbeddedStructIsNotTheElements(t *testing.T) {
+	type Team struct {
+		ID int `json:"team"`
+	}
+	type member struct {
+		Team
+		Name string
+	}
+	wantKept(t, `[{"team":1,"Name":"ann","admin":true}]`, func(m *[]member) { (*m)[0].Name = "bob" }, `[{"team":1,"Name":"bob"}]`)
+}
+
+func TestKeepsMembersDeepInAnOmittedStruct(t *testing.T) {
+	type settings struct {
+		Page struct{ Margin size } `json:",omitzero"`
+	}
+	wantKept(t, `{"Page":{"Margin":{"depth":1}}}`, func(*settings) {}, `{"Page":{"Margin":{"depth":1}}}`)
+}
+
 // TestKeepAgreesWithTheNewerType makes the same random changes to a tree through two types.
 func TestKeepAgreesWithTheNewerType(t *testing.T) {
 	type older struct {

@@ -26,11 +26,11 @@ func findLoss(p part) *loss {
 	switch {
 	case p.isHidden() && p.isGone():
 		return lost(isHidden)
-	case p.isHidden(), f.plain && !p.isInlined() && (!p.untyped || p.Type() == timeType):
+	case p.isHidden(), p.field == mapKey && p.Kind() == reflect.Interface, f.plain && !p.isInlined() && (!p.untyped || p.Type() == timeType):
 		return nil
 	case !p.untyped && p.isSkipped() && needsMarshaler(p.Value):
 		return lost(needsPointer, p.Type())
-	case f.needsDecoder && !p.decoded && !p.untyped && !p.isInlined() && !(p.Kind() == reflect.Interface && p.IsNil()):
+	case f.needsDecoder && !p.decoded && !p.untyped && !p.isInlined() && !p.isNil():
 		var err error
 		if p.back, err = roundTrip(p.Value); err != nil {
 			return lost(isUndecodable, p.Type(), err)
@@ -44,9 +44,11 @@ func findLoss(p part) *loss {
 		}
 	}
 	switch {
+	case marshaled && f.methodSource != nil && f.methodSource.IsExported():
+		return sourceLoss(p, f.methodSource)
 	case p.untyped && (isLargeInteger(p) || (marshaled && p.field != mapKey && hasLargeInteger(encoded(p.Value)))):
 		return lost(isRounded)
-	case marshaled && (p.untyped || f.unmarshals || bytes.Equal(encoded(p.Value), encoded(p.back))):
+	case marshaled && (p.untyped || f.unmarshals || bytes.Equal(encoded(p.Value), encoded(reflect.Zero(p.Type())))):
 		return nil
 	case p.lacksInvisibleData():
 		return lost(isInvisible, p.Type())
@@ -58,9 +60,21 @@ func findLoss(p part) *loss {
 	return p.firstLoss(findLoss)
 }
 
+// sourceLoss checks the embedded field whose marshaler encodes a struct.
+func sourceLoss(p part, source *field) *loss {
+	p.back = source.in(p.back)
+	if p.Value = source.in(p.Value); !p.IsValid() {
+		return nil
+	}
+	if l := findLoss(p); l != nil {
+		return l.below(".%s", source.Name)
+	}
+	return nil
+}
+
 // lossBeside checks the other fields of a struct that gets a method from an embedded field. Such a method
 // knows no other field.
-func lossBeside(p part, source *reflect.StructField) *loss {
+func lossBeside(p part, source *field) *loss {
 	return p.firstLoss(func(other part) *loss {
 		n := min(len(source.Index), len(other.field.Index))
 		if slices.Equal(other.field.Index[:n], source.Index[:n]) || !other.isGone() {

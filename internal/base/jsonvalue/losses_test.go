@@ -75,6 +75,14 @@ func TestRefusesWhatDoesNotDecode(t *testing.T) {
 	}
 }
 
+// Only some releases of Go decode such a key.
+func TestPointerAsAKey(t *testing.T) {
+	value := map[*big.Int]int{big.NewInt(1): 1}
+	if raw, err := (Codec{}).Marshal(value); err == nil && json.Unmarshal(raw, new(map[*big.Int]int)) != nil {
+		t.Errorf("%s is accepted, and cannot be decoded", raw)
+	}
+}
+
 func TestRefusesLargeIntegersInInterfaces(t *testing.T) {
 	const says = "has an integer beyond 2^53"
 	wantRefusals(t, map[string]refusal{
@@ -98,16 +106,17 @@ func TestRefusesInvisibleData(t *testing.T) {
 	counter := new(atomic.Int64)
 	counter.Add(1)
 	wantRefusals(t, map[string]refusal{
-		"by itself":            {Money{1}, says},
-		"a field":              {box[Money]{Money{1}}, "field V has the type jsonvalue.Money"},
-		"embedded":             {priced{Money{1}, "a"}, "field Money has"},
-		"in an interface":      {map[string]any{"err": errors.New("full")}, says},
-		"a password in a URL":  {&url.URL{User: url.User("ann")}, "field User has"},
-		"an atomic":            {box[*atomic.Int64]{counter}, says},
-		"below an unmarshaler": {lenient[Money]{Money{1}}, says},
-		"no unmarshaler":       {shownOnly{1}, says},
-		"an opaque message":    {&opaqueMessage{name: "ann"}, says},
-		"a skipped marshaler":  {[]any{*big.NewInt(1)}, "use a pointer"},
+		"by itself":             {Money{1}, says},
+		"a field":               {box[Money]{Money{1}}, "field V has the type jsonvalue.Money"},
+		"embedded":              {priced{Money{1}, "a"}, "field Money has"},
+		"in an interface":       {map[string]any{"err": errors.New("full")}, says},
+		"a password in a URL":   {&url.URL{User: url.User("ann")}, "field User has"},
+		"an atomic":             {box[*atomic.Int64]{counter}, says},
+		"below an unmarshaler":  {lenient[Money]{Money{1}}, says},
+		"no unmarshaler":        {shownOnly{1}, says},
+		"an embedded marshaler": {struct{ Shown }{Shown{1}}, "field Shown has"},
+		"an opaque message":     {&opaqueMessage{name: "ann"}, says},
+		"a skipped marshaler":   {[]any{*big.NewInt(1)}, "use a pointer"},
 	})
 }
 
@@ -132,7 +141,15 @@ func TestRefusesHiddenFields(t *testing.T) {
 		"a marshaler":       {event{someTime, "a"}, "field Name is hidden by the marshaler or unmarshaler of the embedded field Time"},
 		"through a pointer": {&event{someTime, "a"}, "field Name is hidden by the marshaler"},
 		"two levels down":   {struct{ event }{event{someTime, "a"}}, "field event.Name is hidden by the marshaler"},
-		"an unmarshaler":    {extended{Extra: 1}, "field Extra is hidden by the marshaler or unmarshaler"},
+		"the first of two": {struct {
+			Label
+			netip.Addr
+		}{"a", netip.IPv6Loopback()}, "field Addr is hidden by the marshaler or unmarshaler of the embedded field Label"},
+		"a nil-safe method": {[]any{struct {
+			*big.Float
+			Unit string
+		}{big.NewFloat(1), "m"}}, "Unit is hidden by the marshaler"},
+		"an unmarshaler": {extended{Extra: 1}, "field Extra is hidden by the marshaler or unmarshaler"},
 	})
 }
 
@@ -180,16 +197,18 @@ func TestAcceptsWhatLosesNothing(t *testing.T) {
 		"omitted while empty": struct {
 			V color `json:",omitempty"`
 		}{},
-		"a typed integer":            box[int64]{large},
-		"exact numbers":              []any{1 << 53, -1 << 53, 1e300, float32(0.1), json.Number("1e20")},
-		"a large key":                []any{map[int64]bool{large: true}},
-		"a quoted integer":           []any{quoted{large}},
-		"types with marshalers":      []any{someTime, netip.MustParseAddr("::1"), color(1), big.NewInt(7)},
-		"decoded with UseNumber":     exact{box[int64]{large}},
-		"restored by an unmarshaler": zoned{"CET", time.FixedZone("CET", 0)},
-		"decoded by an unmarshaler":  polymorphic{time.Duration(large)},
-		"deep":                       nested(maxDepth),
-		"wide":                       make([]chain, 2*maxDepth),
+		"a pointer that becomes null":        box[*day]{new(day)},
+		"a declared marshaler that forwards": forwarding{someTime, "a"},
+		"a typed integer":                    box[int64]{large},
+		"exact numbers":                      []any{1 << 53, -1 << 53, 1e300, float32(0.1), json.Number("1e20")},
+		"a large key":                        []any{map[int64]bool{large: true}},
+		"a quoted integer":                   []any{quoted{large}},
+		"types with marshalers":              []any{someTime, netip.MustParseAddr("::1"), color(1), big.NewInt(7)},
+		"decoded with UseNumber":             exact{box[int64]{large}},
+		"restored by an unmarshaler":         zoned{"CET", time.FixedZone("CET", 0)},
+		"decoded by an unmarshaler":          polymorphic{time.Duration(large)},
+		"deep":                               nested(maxDepth),
+		"wide":                               make([]chain, 2*maxDepth),
 	} {
 		want, _ := json.Marshal(value)
 		if raw, err := (Codec{}).Marshal(value); err != nil || string(raw) != string(want) {

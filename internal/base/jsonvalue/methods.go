@@ -1,12 +1,13 @@
 package jsonvalue
 
 import (
-	"bytes"
 	"encoding"
 	"encoding/json"
 	"errors"
 	"io"
 	"reflect"
+	"runtime"
+	"slices"
 	"strings"
 )
 
@@ -22,57 +23,90 @@ type appender struct{}
 
 func (appender) AppendText(b []byte) ([]byte, error) { return b, nil }
 
-// marshalers is a set of the methods that JSON may call to encode a value.
+// marshalers has the methods that JSON may call to encode a value.
 type marshalers struct {
-	stream bool // MarshalJSONTo comes first, but may leave a value to the others
-	json   bool
-	text   bool
+	stream bool   // MarshalJSONTo comes first, but may leave a value to the other
+	other  string // the name of the preferred other method, or ""
 }
 
 func marshalersOf(t reflect.Type) marshalers {
-	stream, _ := t.MethodByName("MarshalJSONTo")
-	return marshalers{
-		stream: takes(stream, "*jsontext.Encoder"),
-		json:   implements[json.Marshaler](t),
-		text:   implements[encoding.TextMarshaler](t) || (backedByV2 && implements[encoding.TextAppender](t)),
-	}
+	return marshalers{stream: marshalerOf(t).Name == "MarshalJSONTo", other: otherMarshalerOf(t).Name}
 }
 
-func hasMarshaler(t reflect.Type) bool { return marshalersOf(t) != marshalers{} }
+// marshalerOf returns the method that JSON tries first to encode type t, or the zero Method.
+func marshalerOf(t reflect.Type) reflect.Method {
+	if m, ok := t.MethodByName("MarshalJSONTo"); ok && takes(m, "*jsontext.Encoder") {
+		return m
+	}
+	return otherMarshalerOf(t)
+}
 
-func hasUnmarshaler(t reflect.Type) bool {
-	stream, _ := t.MethodByName("UnmarshalJSONFrom")
-	return takes(stream, "*jsontext.Decoder") || implements[json.Unmarshaler](t) || implements[encoding.TextUnmarshaler](t)
+func otherMarshalerOf(t reflect.Type) (m reflect.Method) {
+	switch {
+	case implements[json.Marshaler](t):
+		m, _ = t.MethodByName("MarshalJSON")
+	case implements[encoding.TextAppender](t) && backedByV2:
+		m, _ = t.MethodByName("AppendText")
+	case implements[encoding.TextMarshaler](t):
+		m, _ = t.MethodByName("MarshalText")
+	}
+	return m
+}
+
+// unmarshalerOf is like marshalerOf, for decoding.
+func unmarshalerOf(t reflect.Type) (m reflect.Method) {
+	switch stream, ok := t.MethodByName("UnmarshalJSONFrom"); {
+	case ok && takes(stream, "*jsontext.Decoder"):
+		m = stream
+	case implements[json.Unmarshaler](t):
+		m, _ = t.MethodByName("UnmarshalJSON")
+	case implements[encoding.TextUnmarshaler](t):
+		m, _ = t.MethodByName("UnmarshalText")
+	}
+	return m
 }
 
 func implements[I any](t reflect.Type) bool { return t.Implements(reflect.TypeFor[I]()) }
 
-// takes reports whether a method exists, and has this parameter of version 2.
+// takes reports whether JSON calls a method that should have this parameter of version 2.
 func takes(m reflect.Method, parameter string) bool {
-	return backedByV2 && m.Type != nil && strings.HasSuffix(m.Type.String(), parameter+") error")
+	return backedByV2 && strings.HasSuffix(m.Type.String(), parameter+") error")
 }
 
-// methodSource returns the embedded field from which a struct gets its marshaler, or its unmarshaler if it has
-// no marshaler. It returns nil if there is no such field.
-func methodSource(t reflect.Type, marshals bool) (source *reflect.StructField) {
-	for _, f := range reflect.VisibleFields(t) { // the last one is the innermost
-		if !f.Anonymous || pointee(f.Type) == t {
-			continue
-		}
-		p := reflect.PointerTo(pointee(f.Type))
-		if (!marshals && hasUnmarshaler(p)) || (marshals && (hasMarshaler(f.Type) || hasMarshaler(p)) && encodesLike(t, f.Type)) {
-			source = &f
+// methodSource returns the embedded field from which a struct gets a method, or nil.
+//
+// A round trip cannot replace this. A promoted marshaler drops the other fields by accident, and a
+// declared one may drop them on purpose, with the same output.
+func methodSource(t reflect.Type, method func(reflect.Type) reflect.Method) (source *field) {
+	name := method(reflect.PointerTo(t)).Name
+	declares := func(t reflect.Type) bool {
+		return slices.ContainsFunc([]reflect.Method{method(t), method(reflect.PointerTo(t))}, func(m reflect.Method) bool {
+			return m.Name == name && !isGenerated(m)
+		})
+	}
+	if declares(t) {
+		return nil
+	}
+	for _, f := range reflect.VisibleFields(t) {
+		if f.Anonymous && declares(pointee(f.Type)) && (source == nil || len(f.Index) < len(source.Index)) {
+			source = &field{StructField: f}
 		}
 	}
 	return source
 }
 
-// encodesLike reports whether a struct passes its encoding on to an embedded field. Package reflect does
-// not show where a method is declared. But with a promoted marshaler, the zero struct is encoded like
-// the zero field, or fails at a nil pointer.
-func encodesLike(t, embedded reflect.Type) bool {
-	whole := encoded(reflect.New(t))
-	return whole == nil || bytes.Equal(whole, encoded(reflect.New(embedded)))
+// isGenerated reports whether the compiler has written a method that only passes its calls on. Package
+// reflect has no other way to tell a promoted method from a declared one.
+func isGenerated(m reflect.Method) bool {
+	if !m.Func.IsValid() { // it is of an interface
+		return false
+	}
+	fn := runtime.FuncForPC(m.Func.Pointer())
+	if fn == nil {
+		return false
+	}
+	file, _ := fn.FileLine(fn.Entry())
+	return file == "<autogenerated>"
 }
 
 // isMarshaled reports whether JSON leaves the encoding of p to a method.
@@ -82,7 +116,7 @@ func (p part) isMarshaled() bool {
 	if v.CanAddr() {
 		v, set = v.Addr(), f.onPointer
 	}
-	return f.marshals && !p.isInlined() && (set.json || set.text || (set.stream && streamsItself(v)))
+	return f.marshals && !p.isInlined() && (set.other != "" || (set.stream && streamsItself(v)))
 }
 
 // streamsItself reports whether v's MarshalJSONTo encodes it, and does not leave that to JSON.

@@ -110,6 +110,10 @@ func (p part) isHidden() bool { return p.field != nil && p.field.hidden }
 // isInlined reports whether p is an embedded struct without a key, whose methods JSON does not call.
 func (p part) isInlined() bool { return p.field != nil && p.field.key == "" }
 
+func (p part) isNil() bool {
+	return (p.Kind() == reflect.Interface || p.Kind() == reflect.Pointer) && p.IsNil()
+}
+
 // isGone reports whether p holds data, and its copy does not.
 func (p part) isGone() bool { return !isEmpty(p.Value) && isEmpty(p.back) }
 

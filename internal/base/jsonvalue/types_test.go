@@ -160,3 +160,30 @@ func nested(depth int) (c *chain) {
 	}
 	return c
 }
+
+// Label has a marshaler that JSON prefers to MarshalText.
+type Label string
+
+func (l Label) MarshalJSON() ([]byte, error) { return json.Marshal(string(l)) }
+
+func (l *Label) UnmarshalJSON(data []byte) error { return json.Unmarshal(data, (*string)(l)) }
+
+// Shown is shownOnly under a name that an embedded field can export.
+type Shown shownOnly
+
+func (s Shown) MarshalJSON() ([]byte, error) { return shownOnly(s).MarshalJSON() }
+
+// day writes null, which its unmarshaler refuses.
+type day struct{}
+
+func (day) MarshalJSON() ([]byte, error) { return []byte("null"), nil }
+
+func (*day) UnmarshalJSON(data []byte) error { return fmt.Errorf("%s is no day", data) }
+
+// forwarding chooses to store only its time.
+type forwarding struct {
+	time.Time
+	Cached string
+}
+
+func (f forwarding) MarshalJSON() ([]byte, error) { return f.Time.MarshalJSON() }
