@@ -38,7 +38,8 @@ func (t IndexedTable[T]) DeleteWhere(ctx context.Context, index string, r Range,
 	stillMatches := func(old Item) bool { return old.Key != "" && matches(t.records().Decode(old, nil)) }
 	w := t.BulkWriter(ctx)
 	for e, failure := range found {
-		if matches(e, failure) {
+		// Find yields a record for each of its values, and a repeated key would end the batch.
+		if matches(e, failure) && !w.p.open.keys[t.Prefix+e.Key] {
 			failure = w.deleteIf(e.Key, stillMatches)
 		}
 		if failure != nil && (!errors.Is(failure, ErrUndecodable) || sealed.NeedsOtherKeys(failure)) {

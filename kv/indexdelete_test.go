@@ -45,6 +45,20 @@ func TestDeleteWhere(t *testing.T) {
 	})
 }
 
+func TestDeleteWhereBatchesRecordsWithAdjacentValues(t *testing.T) {
+	onBoth(t, func(t *testing.T, s kv.KV) {
+		table := users(s, byTag)
+		var before kv.Revision
+		for _, key := range strings.Fields("ann bob cy") {
+			before = put(t, table, key, user{Tags: []string{key + "1", key + "2"}})
+		}
+		wantDeleted(t, 3)(table.DeleteWhere(t.Context(), "tag", kv.All(), nil))
+		if after, err := s.Revision(t.Context()); after != before+1 || err != nil {
+			t.Errorf("the revision has gone from %d to %d, want one commit: %v", before, after, err)
+		}
+	})
+}
+
 func TestDeleteWhereChecksEachRecordAgain(t *testing.T) {
 	onBoth(t, func(t *testing.T, s kv.KV) {
 		table := users(s, byTag)

@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"reflect"
@@ -42,8 +43,7 @@ func (t Table[T]) keepUnknown(stored, raw []byte) []byte {
 	return raw
 }
 
-// keepUnknownAt is keepUnknown for a Set with IfRevision(rev). If the record has another revision by now,
-// the result does not matter, because that Set fails.
+// keepUnknownAt is keepUnknown for a Set with IfRevision(rev).
 func (t Table[T]) keepUnknownAt(ctx context.Context, key string, rev Revision, raw []byte) ([]byte, error) {
 	if rev <= 0 || !t.keepsUnknown() {
 		return raw, nil
@@ -58,13 +58,39 @@ func (t Table[T]) keepUnknownAt(ctx context.Context, key string, rev Revision, r
 	if err != nil && !errors.Is(err, ErrPermissionDenied) { // a caller that may only write has not read the record
 		return nil, err
 	}
-	return t.keepUnknown(stored.Value, raw), nil
+	if stored.ModRevision == rev { // otherwise the Set fails
+		raw = t.keepUnknown(stored.Value, raw)
+	}
+	return raw, nil
+}
+
+// unknownRecords has the records that an Update has read, and that have members which their table does not know.
+type unknownRecords struct {
+	keys map[string]bool
+	// recent has copies of the latest values, up to maxRecentBytes. Without them, each Set in a long
+	// scan would cost a client a request.
+	recent map[string][]byte
+	bytes  int
+}
+
+const maxRecentBytes = 8 << 20
+
+func (u *unknownRecords) add(key string, value []byte) {
+	if u.keys == nil {
+		u.keys = map[string]bool{}
+	}
+	if u.bytes += len(value); u.recent == nil || u.bytes > maxRecentBytes {
+		u.recent = map[string][]byte{}
+		u.bytes = len(value)
+	}
+	u.keys[key] = true
+	u.recent[key] = bytes.Clone(value)
 }
 
 // noted passes on the result of a read. In an Update, it first notes a record with unknown members.
 func (t TableView[T]) noted(e Entry[T], err error) (Entry[T], error) {
 	if err == nil && t.from.updates() && t.table.mayHaveUnknown(e.Item.Value) {
-		t.from.unknown[t.from.prefix+e.Key] = true
+		t.from.unknown.add(t.from.prefix+e.Key, e.Item.Value)
 	}
 	return e, err
 }
@@ -72,11 +98,15 @@ func (t TableView[T]) noted(e Entry[T], err error) (Entry[T], error) {
 // notedValue returns the value of a record that noted has marked, and nil for any other. The Update
 // depends on that record already, so it gets no further condition.
 func (t *Tx) notedValue(key string) ([]byte, error) {
-	if !t.unknown[t.prefix+key] {
+	full := t.prefix + key
+	if !t.unknown.keys[full] {
 		return nil, nil
 	}
-	if w, ok := t.writes.byKey[t.prefix+key]; ok {
+	if w, ok := t.writes.byKey[full]; ok {
 		return w.value, nil
+	}
+	if value, ok := t.unknown.recent[full]; ok {
+		return value, nil
 	}
 	item, err := snapshotTx{&t.ReadTx}.Get(key)
 	return item.Value, err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"strings"
 	"testing"
 
@@ -140,12 +141,60 @@ func TestReplacementDropsUnknownFields(t *testing.T) {
 
 func TestOutdatedRevisionStillConflicts(t *testing.T) {
 	onBoth(t, func(t *testing.T, s kv.KV) {
-		r := newReleases(s, nil)
+		r, large := newReleases(s, nil), strings.Repeat("x", 600<<10) // both together would be too large
 		rev := put(t, r.plain, "ann", user{})
-		must(t, errorOf(r.newer.Set(t.Context(), "ann", laterUser{Team: "sales"})))
-		refused[kv.Revision](t, kv.ErrConflict)(r.plain.Set(t.Context(), "ann", aged, kv.IfRevision(rev)))
+		must(t, errorOf(r.newer.Set(t.Context(), "ann", laterUser{Team: large})))
+		refused[kv.Revision](t, kv.ErrConflict)(r.plain.Set(t.Context(), "ann", user{Email: large}, kv.IfRevision(rev)))
 		refused[kv.Revision](t, kv.ErrConflict)(r.plain.Set(t.Context(), "bob", aged, kv.IfRevision(rev)))
 	})
+}
+
+// wideRecords is a snapshot with records of 1 MB, most of which is an unknown field. It counts its Gets.
+type wideRecords struct {
+	records int
+	gets    int
+}
+
+func (*wideRecords) Revision() kv.Revision { return 1 }
+
+func (*wideRecords) item(key string) kv.Item {
+	return kv.Item{Key: key, Value: fmt.Appendf(nil, `{"Team":"%s%s"}`, key, strings.Repeat("x", 1e6))}
+}
+
+func (w *wideRecords) Get(_ context.Context, key string) (kv.Item, error) {
+	w.gets++
+	return w.item(key), nil
+}
+
+func (w *wideRecords) Scan(context.Context, kv.Range, kv.ScanOptions) iter.Seq2[kv.Item, error] {
+	return func(yield func(kv.Item, error) bool) {
+		for i := range w.records {
+			if !yield(w.item(fmt.Sprintf("%02d", i)), nil) {
+				return
+			}
+		}
+	}
+}
+
+// A Get would cost a client a request, so that a long Update could no longer end in time.
+func TestSetInAScanReadsNoRecordAgain(t *testing.T) {
+	from := &wideRecords{records: 10}
+	tx := kv.NewTx(t.Context(), from, kv.TxLimits{})
+	table := kv.Table[user]{}.In(tx)
+	for e, err := range table.Scan(kv.All()) {
+		if must(t, err); e.Key != "00" {
+			must(t, table.Set(e.Key, aged))
+		}
+	}
+	if from.gets != 0 {
+		t.Errorf("the loop has made %d Gets", from.gets)
+	}
+	must(t, table.Set("00", aged)) // the transaction has no copy of this one any more
+	for _, op := range tx.Txn().Then {
+		if key, _ := op.Range.Single(); !strings.Contains(string(op.Value), `"Team":"`+key) {
+			t.Errorf("record %s is stored as %.60s", key, op.Value)
+		}
+	}
 }
 
 // An Update that fits into a transaction must still fit once a newer release has added a field.
