@@ -19,61 +19,56 @@ import (
 // passing kv.IfRevision with the Revision of its previous call: if the retry then returns
 // kv.ErrConflict, Stat shows whether the first attempt has succeeded.
 func (b Bucket) Append(ctx context.Context, name string, data []byte, conditions ...kv.WriteCondition) (Info, error) {
-	return b.update(ctx, name, conditions, func(tx *kv.Tx, h *head) error {
-		if !h.Growing {
+	return b.grow(ctx, name, data, true, conditions)
+}
+
+// Finish ends the appends to a blob, and with them the loops of Follow. It is safe to repeat. It
+// returns kv.ErrNotFound if the blob does not exist, and kv.ErrConflict if a condition does not hold.
+// Like Append, it needs the encryption key.
+func (b Bucket) Finish(ctx context.Context, name string, conditions ...kv.WriteCondition) (Info, error) {
+	return b.grow(ctx, name, nil, false, conditions)
+}
+
+// grow appends data, and finishes the blob unless growing is set. It uses Update, whose callers
+// take turns on a busy key.
+func (b Bucket) grow(ctx context.Context, name string, data []byte, growing bool, conditions []kv.WriteCondition) (Info, error) {
+	if err := b.checkName(name); err != nil {
+		return Info{}, err
+	}
+	var h head
+	revision, err := b.keys().Update(ctx, func(tx *kv.Tx) (err error) {
+		if h, err = decode(tx.Get(heads + name)); err != nil {
+			return err
+		}
+		if growing && !h.Growing {
 			return refuse(kv.ErrConflict, "the blob is finished")
+		}
+		if err := h.check(optionsOf(conditions)); err != nil {
+			return err
 		}
 		tail, err := b.unseal(h.tail)
 		if err != nil {
 			return notDone(err)
 		}
+		h.Growing = growing
 		h.Size -= int64(len(tail))
 		start := h.Size
-		chunks, err := b.extend(h, slices.Concat(tail, data))
-		if len(chunks) > 0 {
+		chunks, err := b.extend(&h, slices.Concat(tail, data))
+		if chunks != nil {
 			// An import can put back an earlier head. The chunks that followed it would overlap the new ones.
-			_, err = tx.DeleteRange(b.chunksIn(h.ID, start, h.Size))
+			_, err = tx.DeleteRange(chunksIn(h.ID, start, h.Size))
 		}
-		for _, chunk := range chunks {
+		for _, set := range append(chunks, kv.SetOp(heads+name, h.encode())) {
 			if err == nil {
-				key, _ := chunk.Range.Single()
-				err = tx.Set(key, chunk.Value, kv.WithLease(h.lease))
+				key, _ := set.Range.Single()
+				err = tx.Set(key, set.Value, kv.WithLease(h.Lease))
 			}
 		}
 		return err
 	})
-}
-
-// Finish ends the appends to a blob, and with them the loops of Follow. It is safe to repeat. It
-// returns kv.ErrNotFound if the blob does not exist, and kv.ErrConflict if a condition does not hold.
-func (b Bucket) Finish(ctx context.Context, name string, conditions ...kv.WriteCondition) (Info, error) {
-	return b.update(ctx, name, conditions, func(_ *kv.Tx, h *head) error {
-		h.Growing = false
-		return nil
-	})
-}
-
-// update changes an existing head. It uses Update, whose callers take turns on a busy key.
-func (b Bucket) update(ctx context.Context, name string, conditions []kv.WriteCondition, change func(*kv.Tx, *head) error) (Info, error) {
-	if err := b.checkName(name); err != nil {
-		return Info{}, err
-	}
-	var h head
-	revision, err := b.Store.Update(ctx, func(tx *kv.Tx) (err error) {
-		if h, err = b.decode(tx.Get(b.headKey(name))); err != nil {
-			return err
-		}
-		if err := h.check(optionsOf(conditions)); err != nil {
-			return err
-		}
-		if err := change(tx, &h); err != nil {
-			return err
-		}
-		return tx.Set(b.headKey(name), h.encode(), kv.WithLease(h.lease))
-	})
 	if err != nil {
 		return Info{}, err
 	}
-	h.revision = revision
-	return h.info(), nil
+	h.Revision = revision
+	return h.Info, nil
 }

@@ -24,13 +24,13 @@ type Bucket struct {
 
 // Info describes one version of a blob.
 type Info struct {
-	Name     string
-	ID       string      // random; changes with each Put and Create, but not with Append
-	Revision kv.Revision // of the last change, for kv.IfRevision or an ETag
-	Lease    kv.LeaseID  // 0 unless the blob expires; KeepAliveOnce renews it
-	Size     int64       // in bytes
-	Modified time.Time   // of the last change, in UTC and by the writer's clock
-	Growing  bool        // true from Create until Finish
+	Name     string      `json:"name,omitzero"`
+	ID       string      `json:"id"`                // random; changes with each Put and Create, but not with Append
+	Revision kv.Revision `json:"revision,omitzero"` // of the last change, for kv.IfRevision or an ETag
+	Lease    kv.LeaseID  `json:"lease,omitzero"`    // 0 unless the blob expires; KeepAliveOnce renews it
+	Size     int64       `json:"size"`              // in bytes
+	Modified time.Time   `json:"modified"`          // of the last change, in UTC and by the writer's clock
+	Growing  bool        `json:"growing,omitzero"`  // true from Create until Finish
 }
 
 // Stat describes a blob, or returns kv.ErrNotFound. It needs no encryption key.
@@ -38,8 +38,8 @@ func (b Bucket) Stat(ctx context.Context, name string) (Info, error) {
 	if err := b.checkName(name); err != nil {
 		return Info{}, err
 	}
-	h, err := b.decode(b.Store.Get(ctx, b.headKey(name)))
-	return h.info(), err
+	h, err := decode(b.keys().Get(ctx, heads+name))
+	return h.Info, err
 }
 
 // List yields the blobs whose names are in r, in the order of their names and at one revision. It
@@ -49,10 +49,10 @@ func (b Bucket) Stat(ctx context.Context, name string) (Info, error) {
 // last pair.
 func (b Bucket) List(ctx context.Context, r kv.Range, opts ...kv.ScanOption) iter.Seq2[Info, error] {
 	return func(yield func(Info, error) bool) {
-		for item, err := range kv.Sub(b.Store, b.headKey("")).Scan(ctx, r, opts...) {
-			item.Key = b.headKey(item.Key)
-			h, err := b.decode(item, err)
-			if !yield(h.info(), err) {
+		for item, err := range kv.Sub(b.keys(), heads).Scan(ctx, r, opts...) {
+			item.Key = heads + item.Key
+			h, err := decode(item, err)
+			if !yield(h.Info, err) {
 				return
 			}
 		}

@@ -3,39 +3,19 @@ package blob
 import (
 	"bytes"
 	"encoding/json"
-	"strconv"
-	"strings"
+	"fmt"
 	"time"
 
 	"github.com/replkv/replkv/kv"
 )
 
 // head is the key that makes a blob visible. The exported fields are its line of JSON, which must
-// begin with Chunked and ID; see signature.
+// begin with Chunked and ID; see signature. Revision is 0 if the head is not stored.
 type head struct {
-	Chunked  bool      `json:"chunked"`
-	ID       string    `json:"id"`
-	Size     int64     `json:"size"` // includes the tail
-	Modified time.Time `json:"modified"`
-	Growing  bool      `json:"growing,omitzero"`
-	Chunks   int       `json:"chunks"`
-
-	name     string
-	revision kv.Revision // 0 if the head is not stored
-	lease    kv.LeaseID
-	tail     []byte // sealed
-}
-
-func (h head) info() Info {
-	return Info{
-		Name:     h.name,
-		ID:       h.ID,
-		Revision: h.revision,
-		Lease:    h.lease,
-		Size:     h.Size,
-		Modified: h.Modified,
-		Growing:  h.Growing,
-	}
+	Chunked bool `json:"chunked"`
+	Info
+	Chunks int    `json:"chunks"`
+	tail   []byte // sealed
 }
 
 // signature returns how a stored head begins if it refers to the same chunks as h, or like h to none.
@@ -46,32 +26,42 @@ func (h head) signature() []byte {
 	return []byte(`{"chunked":false`)
 }
 
+// encode leaves out the fields that the store keeps for each key.
 func (h head) encode() []byte {
+	h.Name = ""
+	h.Revision = 0
+	h.Lease = 0
 	line, _ := json.Marshal(h) // fails only after the year 9999
-	return append(append(line, '\n'), h.tail...)
+	return fmt.Appendf(line, "\n%s", h.tail)
 }
 
 // decode takes the results of a read of a head's key.
-func (b Bucket) decode(item kv.Item, err error) (head, error) {
+func decode(item kv.Item, err error) (h head, _ error) {
 	if err != nil {
-		return head{}, err
+		return h, err
 	}
 	line, tail, _ := bytes.Cut(item.Value, []byte("\n"))
-	h := head{
-		name:     strings.TrimPrefix(item.Key, b.headKey("")),
-		revision: item.ModRevision,
-		lease:    item.Lease,
-		tail:     tail,
-	}
 	// Without the signature, a table's JSON record would pass for a head.
 	if json.Unmarshal(line, &h) != nil || !bytes.HasPrefix(line, h.signature()) {
-		return head{}, refuse(kv.ErrUndecodable, "there is no blob in the key "+strconv.Quote(item.Key))
+		return head{}, refuse(kv.ErrUndecodable, fmt.Sprintf("the bucket's key %q holds no blob", item.Key))
 	}
+	h.Name = item.Key[len(heads):]
+	h.Revision = item.ModRevision
+	h.Lease = item.Lease
+	h.tail = tail
 	return h, nil
 }
 
+// check returns an error unless h meets the condition in o.
+func (h head) check(o kv.SetOptions) error {
+	if o.Conditional && h.Revision != o.IfRevision {
+		return notDone(kv.ErrConflict)
+	}
+	return nil
+}
+
 // extend puts data in place of the tail of h, whose Size must not include that tail. It returns the
-// writes of the new chunks, which may share memory with data.
+// writes of the new chunks.
 func (b Bucket) extend(h *head, data []byte) (chunks []kv.Op, err error) {
 	for len(data) > tailBytes {
 		if h.Chunks >= maxChunks {
@@ -81,8 +71,8 @@ func (b Bucket) extend(h *head, data []byte) (chunks []kv.Op, err error) {
 		h.Chunked = true
 		h.Chunks++
 		h.Size += int64(n)
-		set := kv.SetOp(b.chunkKey(h.ID, h.Size), b.seal(data[:n]))
-		set.Lease = h.lease
+		set := kv.SetOp(chunkKey(h.ID, h.Size), b.seal(data[:n]))
+		set.Lease = h.Lease
 		chunks = append(chunks, set)
 		data = data[n:]
 	}

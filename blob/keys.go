@@ -15,13 +15,21 @@ import (
 //
 // Invariant: at each revision, the chunks of a head cover its bytes from 0 to the tail without a
 // gap or an overlap. They share the head's lease, so they all expire at one revision.
-//
+const (
+	heads       = "n/"
+	uploads     = "u/"
+	aliveSuffix = "/alive"
+)
+
 // These limits are part of the stored format.
 const (
 	chunkBytes = 256 << 10 // readers rely on this maximum to find the chunk for an offset
 	tailBytes  = 4 << 10   // each Append writes the tail again
-	maxChunks  = 1 << 15   // one transaction must be able to delete them
+	maxChunks  = 32_768    // one transaction must be able to delete them
 )
+
+// keys returns the store below the bucket's Prefix.
+func (b Bucket) keys() kv.KV { return kv.Sub(b.Store, b.Prefix) }
 
 // checkName applies the default of MaxKeyBytes. A kv.KV does not reveal its real limit, and checks
 // that only in a write.
@@ -29,28 +37,20 @@ func (b Bucket) checkName(name string) error {
 	if name == "" {
 		return refuse(kv.ErrInvalidArgument, "the name is empty")
 	}
-	if len(b.headKey(name)) > 4096 {
+	if len(b.Prefix+heads+name) > 4096 {
 		return refuse(kv.ErrTooLarge, "the prefix and the name have more than 4,094 bytes")
 	}
 	return nil
 }
 
-func (b Bucket) headKey(name string) string { return b.Prefix + "n/" + name }
-
-func (b Bucket) uploadKey(id string) string { return b.Prefix + "u/" + id }
-
-// aliveSuffix follows an uploadKey.
-const aliveSuffix = "/alive"
-
-func (b Bucket) chunkKey(id string, end int64) string {
-	return fmt.Sprintf("%sc/%s/%016x", b.Prefix, id, end)
-}
+func chunkKey(id string, end int64) string { return fmt.Sprintf("c/%s/%016x", id, end) }
 
 // chunksIn returns the keys of the chunks whose last byte is at or after from, and before to.
-func (b Bucket) chunksIn(id string, from, to int64) kv.Range {
-	return kv.Between(b.chunkKey(id, from+1), b.chunkKey(id, to+1))
+func chunksIn(id string, from, to int64) kv.Range {
+	return kv.Between(chunkKey(id, from+1), chunkKey(id, to+1))
 }
 
-func (b Bucket) deleteChunks(id string) kv.Op {
-	return kv.DeleteOp(kv.Prefix(b.Prefix + "c/" + id + "/"))
-}
+func deleteChunks(id string) kv.Op { return kv.DeleteOp(kv.Prefix("c/" + id + "/")) }
+
+// deleteMarker deletes u/ID and u/ID/alive.
+func deleteMarker(id string) kv.Op { return kv.DeleteOp(kv.Prefix(uploads + id)) }

@@ -21,7 +21,7 @@ import (
 //   - kv.ErrConflict if a condition does not hold. Put checks it before it reads source, and again
 //     at the end.
 //   - The error of source, including io.ErrUnexpectedEOF.
-//   - kv.ErrTooLarge if source has more than 8 GiB.
+//   - kv.ErrTooLarge if source needs more than 32,768 chunks, which hold 8 GiB.
 //   - kv.ErrLeaseNotFound if the upload has outlasted its lease, or if Sweep has removed it because
 //     the store was unreachable for a minute.
 //
@@ -31,45 +31,35 @@ import (
 // A failed Put spends up to 3 s on removing its upload, even if ctx is done. It leaves the upload
 // to Sweep if that fails.
 func (b Bucket) Put(ctx context.Context, name string, source io.Reader, opts ...kv.SetOption) (Info, error) {
-	return b.put(ctx, head{name: name}, source, optionsOf(opts))
+	return b.put(ctx, name, source, false, opts)
 }
 
 // Create is like Put, but stores an empty blob that accepts Append until Finish. It replaces a blob
 // of that name, unless you pass kv.IfAbsent.
 func (b Bucket) Create(ctx context.Context, name string, opts ...kv.SetOption) (Info, error) {
-	return b.put(ctx, head{name: name, Growing: true}, new(bytes.Reader), optionsOf(opts))
+	return b.put(ctx, name, new(bytes.Reader), true, opts)
 }
 
-func (b Bucket) put(ctx context.Context, h head, source io.Reader, o kv.SetOptions) (Info, error) {
-	if err := o.Validate(); err != nil {
-		return Info{}, notDone(err)
-	}
-	if o.KeepLease || o.Prev != nil {
-		return Info{}, refuse(kv.ErrInvalidArgument, "a blob supports neither KeepLease nor ReturnPrevTo")
-	}
-	old, err := b.current(ctx, h.name, o)
+func (b Bucket) put(ctx context.Context, name string, source io.Reader, growing bool, opts []kv.SetOption) (Info, error) {
+	r, err := b.replace(ctx, name, optionsOf(opts))
 	if err != nil {
 		return Info{}, err
 	}
-	h.ID = rand.Text()
-	h.lease = o.Lease
-	u := upload{
-		Bucket: b,
-		head:   h,
-		ttl:    o.TTL,
-	}
-	defer u.end(ctx)
+	defer r.endUpload(ctx)
+	r.ID = rand.Text()
+	r.Lease = r.options.Lease
+	r.Growing = growing
 
-	ops, err := u.send(ctx, source)
+	ops, err := r.upload(ctx, source)
 	if err != nil {
 		return Info{}, notDone(err)
 	}
-	results, err := b.replace(ctx, old, o, u.guard, append(ops, u.setWithLease(b.headKey(h.name), u.encode())...)...)
+	results, err := r.commit(ctx, append(r.setAndGet(heads+name, r.encode()), ops...)...)
 	if err != nil {
 		return Info{}, err
 	}
-	stored := results[len(ops)+1].Items[0]
-	u.revision = stored.ModRevision
-	u.lease = stored.Lease
-	return u.info(), nil
+	stored := results[1].Items[0]
+	r.Revision = stored.ModRevision
+	r.Lease = stored.Lease
+	return r.Info, nil
 }

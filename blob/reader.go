@@ -31,34 +31,35 @@ func (b Bucket) Open(ctx context.Context, name string) (*Reader, error) {
 		return nil, err
 	}
 	var at kv.Revision // Get would not report it
-	for item, err := range b.Store.Scan(ctx, kv.Key(b.headKey(name)), kv.ReadAt(&at), kv.Limit(1)) {
-		h, err := b.decode(item, err)
+	for item, err := range b.keys().Scan(ctx, kv.Key(heads+name), kv.ReadAt(&at)) {
+		h, err := decode(item, err)
 		if err != nil {
 			return nil, err
 		}
-		return b.newReader(ctx, h, at)
+		v, err := b.newVersion(ctx, h, at)
+		if err != nil {
+			return nil, err
+		}
+		return &Reader{io.NewSectionReader(v, 0, h.Size), h.Info, v}, nil
 	}
 	return nil, notDone(kv.ErrNotFound)
 }
 
-// newReader takes a head that was current at the revision at.
-func (b Bucket) newReader(ctx context.Context, h head, at kv.Revision) (*Reader, error) {
+// newVersion takes a head that was current at the revision at.
+func (b Bucket) newVersion(ctx context.Context, h head, at kv.Revision) (*version, error) {
 	tail, err := b.unseal(h.tail)
-	if err != nil {
-		return nil, err
-	}
 	v := &version{
 		Bucket: b,
+		Info:   h.Info,
 		ctx:    ctx,
-		id:     h.ID,
 		at:     at,
-		tail:   piece{h.Size - int64(len(tail)), tail},
+		tail:   piece{h.Size - int64(len(tail)), h.Size, tail},
 	}
 	if v.tail.start < 0 {
-		return nil, errGap
+		err = errGap
 	}
 	v.window.Store(new([]piece))
-	return &Reader{io.NewSectionReader(v, 0, h.Size), h.info(), v}, nil
+	return v, err
 }
 
 var errGap = refuse(kv.ErrCorrupt, "the blob's chunks do not add up to its size")
@@ -66,8 +67,8 @@ var errGap = refuse(kv.ErrCorrupt, "the blob's chunks do not add up to its size"
 // version is the bytes of a blob at one revision.
 type version struct {
 	Bucket
+	Info
 	ctx  context.Context
-	id   string
 	at   kv.Revision
 	tail piece
 	// window has the chunks that were read last. It is replaced and never changed, so concurrent
@@ -77,11 +78,9 @@ type version struct {
 
 // piece is a chunk or a tail, as plain bytes.
 type piece struct {
-	start int64 // offset in the blob
-	data  []byte
+	start, end int64 // offsets in the blob
+	data       []byte
 }
-
-func (p piece) end() int64 { return p.start + int64(len(p.data)) }
 
 // ReadAt relies on the SectionReader to stay within the blob.
 func (v *version) ReadAt(buf []byte, offset int64) (n int, err error) {
@@ -90,9 +89,8 @@ func (v *version) ReadAt(buf []byte, offset int64) (n int, err error) {
 		if err != nil {
 			return n, err
 		}
-		copied := copy(buf[n:], p.data[offset-p.start:])
-		n += copied
-		offset += int64(copied)
+		n += copy(buf[n:], p.data[offset-p.start:])
+		offset = p.end
 	}
 	return n, nil
 }
@@ -104,10 +102,10 @@ func (v *version) pieceAt(offset int64) (piece, error) {
 	}
 	sequential := false
 	for _, p := range *v.window.Load() {
-		if p.start <= offset && offset < p.end() {
+		if p.start <= offset && offset < p.end {
 			return p, nil
 		}
-		sequential = offset == p.end()
+		sequential = offset == p.end
 	}
 	// The newest state comes first, so that a reader of an unchanged blob can outlast the history.
 	window, err := v.scan(offset, sequential, 0)
@@ -131,9 +129,9 @@ func (v *version) scan(offset int64, sequential bool, revision kv.Revision) (win
 	if sequential {
 		ahead *= 4
 	}
-	keys := v.chunksIn(v.id, offset, min(offset+ahead, v.tail.start))
+	keys := chunksIn(v.ID, offset, min(offset+ahead, v.tail.start))
 	// With a limit, a client needs only one request.
-	for item, err := range v.Store.Scan(v.ctx, keys, kv.AtLeast(v.at), kv.AtRevision(revision), kv.Limit(maxChunks)) {
+	for item, err := range v.keys().Scan(v.ctx, keys, kv.AtLeast(v.at), kv.AtRevision(revision), kv.Limit(maxChunks)) {
 		if err == nil {
 			item.Value, err = v.unseal(item.Value)
 		}
@@ -147,7 +145,7 @@ func (v *version) scan(offset int64, sequential bool, revision kv.Revision) (win
 		if start > offset || start < offset && sequential || end <= offset || item.ModRevision > v.at {
 			return nil, errGap
 		}
-		window = append(window, piece{start, item.Value})
+		window = append(window, piece{start, end, item.Value})
 		offset = end
 		sequential = true
 	}

@@ -1,7 +1,9 @@
 package blob
 
 import (
+	"cmp"
 	"context"
+	"sync"
 
 	"github.com/replkv/replkv/kv"
 )
@@ -14,10 +16,9 @@ const maxAttempts = 1000
 // is safe to repeat. It returns kv.ErrConflict if a condition does not hold. It needs no encryption
 // key, and works in a full store.
 func (b Bucket) Delete(ctx context.Context, name string, conditions ...kv.WriteCondition) error {
-	o := optionsOf(conditions)
-	old, err := b.current(ctx, name, o)
+	r, err := b.replace(ctx, name, optionsOf(conditions))
 	if err == nil {
-		_, err = b.replace(ctx, old, o, nil, kv.DeleteOp(kv.Key(b.headKey(name))))
+		_, err = r.commit(ctx, kv.DeleteOp(kv.Key(heads+name)))
 	}
 	return err
 }
@@ -29,70 +30,89 @@ func optionsOf[Option kv.SetOption](opts []Option) (o kv.SetOptions) {
 	return o
 }
 
-// check returns an error unless h meets the condition in o.
-func (h head) check(o kv.SetOptions) error {
-	if o.Conditional && h.revision != o.IfRevision {
-		return notDone(kv.ErrConflict)
-	}
-	return nil
+// replacement is a write that ends a blob's current version: a Put, a Create or a Delete.
+type replacement struct {
+	Bucket
+	head         // the new one. A Delete has only its Name
+	old     head // zero if there is no blob
+	options kv.SetOptions
+
+	// These are set only for an upload; see upload.go.
+	guard         []kv.Compare // holds while the upload's marker exists
+	heartbeat     sync.WaitGroup
+	stopHeartbeat context.CancelFunc
 }
 
-// current returns the head that a write with the options o would replace. If there is no blob, the
-// head has only its name.
-func (b Bucket) current(ctx context.Context, name string, o kv.SetOptions) (head, error) {
-	h := head{name: name}
-	if err := b.checkName(name); err != nil {
-		return h, err
+// replace begins a replacement. It writes nothing yet.
+func (b Bucket) replace(ctx context.Context, name string, o kv.SetOptions) (*replacement, error) {
+	if err := cmp.Or(b.checkName(name), o.Validate()); err != nil {
+		return nil, notDone(err)
 	}
+	if o.KeepLease || o.Prev != nil {
+		return nil, refuse(kv.ErrInvalidArgument, "a blob supports neither KeepLease nor ReturnPrevTo")
+	}
+	r := &replacement{Bucket: b, options: o}
+	r.Name = name
+	return r, r.readOld(ctx)
+}
+
+// readOld reads the head that is to be replaced, and checks the condition.
+func (r *replacement) readOld(ctx context.Context) error {
 	// GetMany has no options, so a wrapper of the store cannot make it stale.
-	items, err := b.Store.GetMany(ctx, b.headKey(name))
+	items, err := r.keys().GetMany(ctx, heads+r.Name)
+	r.old = head{}
 	for _, item := range items {
-		h, err = b.decode(item, err)
+		r.old, err = decode(item, err)
 	}
 	if err != nil {
-		return h, notDone(err)
+		return notDone(err)
 	}
-	return h, h.check(o)
+	return r.old.check(r.options)
 }
 
-// replace runs ops, which set or delete the head old, and returns their results. The same
-// transaction deletes the chunks of whichever head it replaces, so a crash cannot leak them.
-// guard is that of an upload, or nil.
-func (b Bucket) replace(ctx context.Context, old head, o kv.SetOptions, guard []kv.Compare, ops ...kv.Op) ([]kv.OpResult, error) {
+// commit runs ops, which set or delete the head, and returns their results. The same transaction
+// deletes the chunks of whichever head it replaces, so a crash cannot leak them.
+func (r *replacement) commit(ctx context.Context, ops ...kv.Op) ([]kv.OpResult, error) {
 	for range maxAttempts {
-		swap := kv.Txn{
-			If:   b.stillHolds(old, o),
-			Then: ops,
-		}
+		swap := kv.Txn{If: r.oldRemains(), Then: ops}
 		// An import can put back an early head of a growing blob, which knows nothing of later chunks.
-		if old.Chunked || old.Growing {
-			swap.Then = append(ops, b.deleteChunks(old.ID))
+		if r.old.Chunked || r.old.Growing {
+			swap.Then = append(ops, deleteChunks(r.old.ID))
 		}
-		res, err := b.guarded(ctx, guard, kv.TxnOp(swap))
+		res, err := r.guarded(ctx, kv.TxnOp(swap))
 		if err != nil {
 			return nil, err
 		}
 		if swapped := res.Results[0].Txn; swapped.Succeeded {
 			return swapped.Results, nil
 		}
-		if old, err = b.current(ctx, old.name, o); err != nil {
+		if err := r.readOld(ctx); err != nil {
 			return nil, err
 		}
 	}
 	return nil, refuse(kv.ErrConflict, "other writers keep replacing the blob")
 }
 
-// stillHolds returns the comparisons under which a write may replace old. Without a condition, they
-// only require the same chunks. With the revision, a busy appender would starve a slow caller.
-func (b Bucket) stillHolds(old head, o kv.SetOptions) []kv.Compare {
-	key := b.headKey(old.name)
-	if o.Conditional || old.revision == 0 {
-		return []kv.Compare{kv.RevisionIs(key, old.revision)}
+// oldRemains returns the comparisons under which r may commit. Without a condition, they require
+// only the same chunks. With the revision, a busy appender would starve a slow caller.
+func (r *replacement) oldRemains() []kv.Compare {
+	key := heads + r.Name
+	if r.options.Conditional || r.old.Revision == 0 {
+		return []kv.Compare{kv.RevisionIs(key, r.old.Revision)}
 	}
 	// The values between these bounds are those that begin with the signature.
-	lower := kv.ValueIs(key, old.signature())
+	lower := kv.ValueIs(key, r.old.signature())
 	lower.Is = kv.Greater
-	upper := kv.ValueIs(key, append(old.signature(), 0xff))
+	upper := kv.ValueIs(key, append(lower.Value, 0xff))
 	upper.Is = kv.Less
 	return []kv.Compare{lower, upper}
+}
+
+// guarded runs ops in one transaction, unless the upload's marker is gone.
+func (r *replacement) guarded(ctx context.Context, ops ...kv.Op) (kv.TxnResult, error) {
+	res, err := r.keys().Txn(ctx, kv.Txn{If: r.guard, Then: ops})
+	if err == nil && !res.Succeeded {
+		err = refuse(kv.ErrLeaseNotFound, "the upload has outlasted its TTL, or could not reach the store for a minute")
+	}
+	return res, err
 }

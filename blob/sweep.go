@@ -15,10 +15,15 @@ import (
 func (b Bucket) Sweep(ctx context.Context) error {
 	// In reverse, the key u/ID/alive comes directly before u/ID.
 	var previous string
-	for item, err := range kv.Sub(b.Store, b.uploadKey("")).Scan(ctx, kv.All(), kv.Reverse()) {
-		name, isMarker := strings.CutPrefix(string(item.Value), "n/")
-		if isMarker && previous != item.Key+aliveSuffix {
-			err = b.sweep(ctx, item.Key, name)
+	for item, err := range kv.Sub(b.keys(), uploads).Scan(ctx, kv.All(), kv.Reverse()) {
+		headKey := string(item.Value)
+		if strings.HasPrefix(headKey, heads) && previous != item.Key+aliveSuffix {
+			// A copy of earlier keys can bring back the marker of an upload that has been committed.
+			var items map[string]kv.Item
+			items, err = b.keys().GetMany(ctx, headKey)
+			if h, _ := decode(items[headKey], err); err == nil && h.ID != item.Key {
+				err = b.discard(ctx, item.Key, kv.Absent(uploads+item.Key+aliveSuffix))
+			}
 		}
 		if err != nil {
 			return err
@@ -28,26 +33,12 @@ func (b Bucket) Sweep(ctx context.Context) error {
 	return nil
 }
 
-// sweep discards an upload that seems abandoned.
-func (b Bucket) sweep(ctx context.Context, id, name string) error {
-	// A copy of earlier keys can bring back the marker of an upload that has been committed.
-	key := b.headKey(name)
-	items, err := b.Store.GetMany(ctx, key)
-	if h, _ := b.decode(items[key], err); err != nil || h.ID == id {
-		return err
-	}
-	return b.discard(ctx, id, kv.Absent(b.uploadKey(id)+aliveSuffix))
-}
-
 // discard deletes an upload if the conditions hold. It does nothing after the commit, which has
 // deleted the marker.
 func (b Bucket) discard(ctx context.Context, id string, conditions ...kv.Compare) error {
-	_, err := b.Store.Txn(ctx, kv.Txn{
-		If:   append(conditions, kv.Exists(b.uploadKey(id))),
-		Then: []kv.Op{b.deleteMarker(id), b.deleteChunks(id)},
+	_, err := b.keys().Txn(ctx, kv.Txn{
+		If:   append(conditions, kv.Exists(uploads+id)),
+		Then: []kv.Op{deleteMarker(id), deleteChunks(id)},
 	})
 	return err
 }
-
-// deleteMarker deletes u/ID and u/ID/alive.
-func (b Bucket) deleteMarker(id string) kv.Op { return kv.DeleteOp(kv.Prefix(b.uploadKey(id))) }
