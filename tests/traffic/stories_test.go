@@ -25,13 +25,14 @@ var stories = []story{
 	{name: "tenant", indexed: true, before: both, declared: [2][]index{both, {byID}}, writers: []writer{visitors, rotators, twins},
 		resets: true, operations: []operation{resetTenant}},
 	{name: "queue", jobs: true, operations: []operation{listJobs, moveJobs, purge, work}},
+	{name: "blobs", writers: []writer{appenders}, operations: []operation{replaceLog, followLog, sweepBlobs, deleteLog}},
 	{name: "store", operations: []operation{export, list, mirror, listLayers, load, lock, backup, scrub, compact}},
 }
 
 // untried has the functions that no story runs, by the reason.
 var untried = map[string]string{
 	"one request, or a part of the traffic": "Add Delete DeleteRange Enqueue Get GetMany Grant KeepAliveOnce Leader Members Proclaim Ready " +
-		"Revision Revoke Set Status Sync TimeToLive TryAcquire TryLock Txn UniqueID Update View",
+		"Revision Revoke Set Stat Status Sync TimeToLive TryAcquire TryLock Txn UniqueID Update View",
 	"one or two requests":                "Pause PauseGroup Resume ResumeGroup",
 	"runs the code of Cancel or Migrate": "Abort MigrateByKey",
 	"runs until it is stopped":           "Every KeepAlive Observe Repeat Run Watch",
@@ -53,7 +54,7 @@ func TestEveryOperationIsListed(t *testing.T) {
 		}
 	}
 	api, err := os.ReadFile("../../internal/lint/api.txt")
-	calls := regexp.MustCompile(`(?m)^replkv(?:/kv|/queue|/client|/concurrency)?: (?:func|method \(.*?\)) (\w+)(?:\[.*?\])?\(ctx `).FindAllSubmatch(api, -1)
+	calls := regexp.MustCompile(`(?m)^replkv(?:/kv|/blob|/queue|/client|/concurrency)?: (?:func|method \(.*?\)) (\w+)(?:\[.*?\])?\(ctx `).FindAllSubmatch(api, -1)
 	if len(calls) == 0 {
 		t.Fatalf("api.txt has no functions: %v", err)
 	}
