@@ -73,6 +73,14 @@ var importRules = []importRule{
 		in:  []string{"encrypt"}, only: []string{"std", "./kv", "./internal/base/input", "./internal/base/jsonvalue", "./internal/base/sealed"},
 	},
 	{
+		why: "blobs must work with the embedded store and with package client",
+		in:  []string{"blob"}, only: []string{"std", "./kv", "./encrypt", "./internal/base/wait"},
+	},
+	{
+		why: "a program that stores no blobs must not link them",
+		but: []string{"examples", "tests"}, never: []string{"./blob"},
+	},
+	{
 		why: "a codec needs nothing of the store",
 		in:  []string{"protocodec"}, only: []string{"std", "google.golang.org/protobuf"},
 	},
@@ -241,6 +249,8 @@ func TestImportsPlanted(t *testing.T) {
 		{"internal/serve/service", raftModule, "package internal/serve/service imports"},
 		{"client", module, "package client imports"},
 		{"client", module + "/helper", "imports " + module + "/helper"},
+		{"blob", module + "/client", "package blob imports"},
+		{".", module + "/blob", "stores no blobs"},
 		{"concurrency", module + "/client", "package concurrency imports"},
 		{"transport", module + "/store", "package transport imports"},
 		{"internal/command", "github.com/x/y", "package internal/command imports"},
