@@ -61,7 +61,7 @@ func (h head) check(o kv.SetOptions) error {
 }
 
 // extend puts data in place of the tail of h, whose Size must not include that tail. It returns the
-// writes of the new chunks.
+// writes of the new chunks, which may share memory with data.
 func (b Bucket) extend(h *head, data []byte) (chunks []kv.Op, err error) {
 	for len(data) > tailBytes {
 		if h.Chunks >= maxChunks {

@@ -24,20 +24,20 @@ const (
 // These limits are part of the stored format.
 const (
 	chunkBytes = 256 << 10 // readers rely on this maximum to find the chunk for an offset
-	tailBytes  = 4 << 10   // each Append writes the tail again
+	tailBytes  = 4096      // each Append writes the tail again
 	maxChunks  = 32_768    // one transaction must be able to delete them
 )
 
 // keys returns the store below the bucket's Prefix.
 func (b Bucket) keys() kv.KV { return kv.Sub(b.Store, b.Prefix) }
 
-// checkName applies the default of MaxKeyBytes. A kv.KV does not reveal its real limit, and checks
-// that only in a write.
+// checkName requires that the head's key fits the default of MaxKeyBytes. A kv.KV does not reveal
+// its real limit, and checks that only in a write.
 func (b Bucket) checkName(name string) error {
 	if name == "" {
 		return refuse(kv.ErrInvalidArgument, "the name is empty")
 	}
-	if len(b.Prefix+heads+name) > 4096 {
+	if len(b.Prefix+name) > 4094 {
 		return refuse(kv.ErrTooLarge, "the prefix and the name have more than 4,094 bytes")
 	}
 	return nil

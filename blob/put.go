@@ -1,7 +1,6 @@
 package blob
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
 	"io"
@@ -37,7 +36,7 @@ func (b Bucket) Put(ctx context.Context, name string, source io.Reader, opts ...
 // Create is like Put, but stores an empty blob that accepts Append until Finish. It replaces a blob
 // of that name, unless you pass kv.IfAbsent.
 func (b Bucket) Create(ctx context.Context, name string, opts ...kv.SetOption) (Info, error) {
-	return b.put(ctx, name, new(bytes.Reader), true, opts)
+	return b.put(ctx, name, io.MultiReader(), true, opts) // without parts, the source is empty
 }
 
 func (b Bucket) put(ctx context.Context, name string, source io.Reader, growing bool, opts []kv.SetOption) (Info, error) {

@@ -58,7 +58,6 @@ func (b Bucket) newVersion(ctx context.Context, h head, at kv.Revision) (*versio
 	if v.tail.start < 0 {
 		err = errGap
 	}
-	v.window.Store(new([]piece))
 	return v, err
 }
 
@@ -73,7 +72,7 @@ type version struct {
 	tail piece
 	// window has the chunks that were read last. It is replaced and never changed, so concurrent
 	// calls of ReadAt need not wait for each other's requests.
-	window atomic.Pointer[[]piece]
+	window atomic.Value // of []piece
 }
 
 // piece is a chunk or a tail, as plain bytes.
@@ -101,12 +100,15 @@ func (v *version) pieceAt(offset int64) (piece, error) {
 		return v.tail, nil
 	}
 	sequential := false
-	for _, p := range *v.window.Load() {
+	window, _ := v.window.Load().([]piece)
+	for _, p := range window {
 		if p.start <= offset && offset < p.end {
 			return p, nil
 		}
 		sequential = offset == p.end
 	}
+	v.window.Store([]piece{}) // otherwise a reader would hold two windows most of the time
+
 	// The newest state comes first, so that a reader of an unchanged blob can outlast the history.
 	window, err := v.scan(offset, sequential, 0)
 	if err == errGap {
@@ -118,7 +120,7 @@ func (v *version) pieceAt(offset int64) (piece, error) {
 	if err != nil {
 		return piece{}, err
 	}
-	v.window.Store(&window)
+	v.window.Store(window)
 	return window[0], nil
 }
 

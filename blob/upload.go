@@ -4,18 +4,14 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/replkv/replkv/internal/base/wait"
 	"github.com/replkv/replkv/kv"
 )
 
-const (
-	aliveTTL       = time.Minute
-	discardTimeout = 3 * time.Second
-)
-
-// This file sends the chunks of a Put.
+// This file sends the chunks of a Put, and removes them if it does not commit.
 //
 // A blob that fits into one transaction needs nothing else. For a larger one, beginUpload stores the
 // marker u/ID. Every later write requires the marker, and the commit and each cleanup delete it. So
@@ -25,11 +21,15 @@ const (
 // A lease cannot do the cleanup. A key leaves its lease only by being written again, so the chunks
 // could not become permanent at one revision.
 
+const (
+	aliveTTL       = time.Minute     // outlasts an election, and two lost heartbeats
+	discardTimeout = 3 * time.Second // a full disk delays large deletions, but the caller may be past its deadline
+)
+
 // upload stores the full chunks of source. It returns the steps that must commit together with the head.
 func (r *replacement) upload(ctx context.Context, source io.Reader) ([]kv.Op, error) {
 	var buf bytes.Buffer
 	for {
-		buf.Reset()
 		// io.ReadFull would return io.ErrUnexpectedEOF both for a short source and for a truncated one.
 		n, err := buf.ReadFrom(io.LimitReader(source, chunkBytes))
 		// A transaction cannot attach a chunk to a lease that it creates, so a TTL needs the marker, too.
@@ -39,7 +39,7 @@ func (r *replacement) upload(ctx context.Context, source io.Reader) ([]kv.Op, er
 		if err != nil {
 			return nil, err
 		}
-		ops, err := r.extend(&r.head, buf.Bytes())
+		ops, err := r.extend(&r.head, buf.Next(chunkBytes))
 		if err != nil || r.guard == nil {
 			return ops, err
 		}
@@ -102,4 +102,40 @@ func (r *replacement) endUpload(ctx context.Context) {
 		defer cancel()
 		_ = r.discard(ctx, r.ID) // Sweep tries again
 	}
+}
+
+// Sweep deletes the uploads whose writers have died, or have not reached the store for a minute. It
+// never changes a blob, works in a full store, and is safe to call at any time.
+//
+// Each Put of 256 KiB or more calls Sweep first. Call it yourself only to get the space back
+// sooner, or to learn why that fails.
+func (b Bucket) Sweep(ctx context.Context) error {
+	// In reverse, the key u/ID/alive comes directly before u/ID.
+	var previous string
+	for item, err := range kv.Sub(b.keys(), uploads).Scan(ctx, kv.All(), kv.Reverse()) {
+		headKey := string(item.Value)
+		if strings.HasPrefix(headKey, heads) && previous != item.Key+aliveSuffix {
+			// A copy of earlier keys can bring back the marker of an upload that has been committed.
+			var items map[string]kv.Item
+			items, err = b.keys().GetMany(ctx, headKey)
+			if h, _ := decode(items[headKey], err); err == nil && h.ID != item.Key {
+				err = b.discard(ctx, item.Key, kv.Absent(uploads+item.Key+aliveSuffix))
+			}
+		}
+		if err != nil {
+			return err
+		}
+		previous = item.Key
+	}
+	return nil
+}
+
+// discard deletes an upload if the conditions hold. It does nothing after the commit, which has
+// deleted the marker.
+func (b Bucket) discard(ctx context.Context, id string, conditions ...kv.Compare) error {
+	_, err := b.keys().Txn(ctx, kv.Txn{
+		If:   append(conditions, kv.Exists(uploads+id)),
+		Then: []kv.Op{deleteMarker(id), deleteChunks(id)},
+	})
+	return err
 }
