@@ -59,8 +59,8 @@ func runMember(dir string) {
 	}
 }
 
-// obey runs "set FIRST END SIZE TTL", "large CALLERS KIND", "count", "leads", "backup" or "stop". The answer is
-// a number of keys, callers, leaders or bytes.
+// obey runs "set FIRST END SIZE TTL", "large CALLERS KIND", "blob READERS", "count", "leads", "backup" or
+// "stop". The answer is a number of keys, callers, leaders or bytes.
 func obey(db *replkv.DB, line string) (n int, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
@@ -86,6 +86,9 @@ func obey(db *replkv.DB, line string) (n int, err error) {
 		var size counter
 		_, err := db.Backup(ctx, &size)
 		return int(size), err
+	}
+	if _, err := fmt.Sscanf(line, "blob %d", &n); err == nil {
+		return n, putAndReadBlob(ctx, slices.Repeat([]replkv.KV{db}, 1+n))
 	}
 	var kind string
 	if _, err := fmt.Sscanf(line, "large %d %s", &n, &kind); err == nil {
