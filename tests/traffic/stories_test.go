@@ -22,6 +22,8 @@ var stories = []story{
 	{name: "indexed migration", indexed: true, before: both, declared: [2][]index{both, {byID}}, operations: []operation{migrateIndexed}},
 	{name: "table", indexed: true, before: both, declared: [2][]index{both, {byID}}, writers: []writer{visitors, twins},
 		operations: []operation{clearTable}},
+	{name: "selection", indexed: true, before: both, declared: [2][]index{both, {byID}}, writers: []writer{visitors, twins},
+		operations: []operation{deleteWhere}},
 	{name: "tenant", indexed: true, before: both, declared: [2][]index{both, {byID}}, writers: []writer{visitors, rotators, twins},
 		resets: true, operations: []operation{resetTenant}},
 	{name: "queue", jobs: true, operations: []operation{listJobs, moveJobs, purge, work}},

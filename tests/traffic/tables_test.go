@@ -135,6 +135,19 @@ var clearTable = operation{name: "Clear",
 		s.checkIndex(byWrite)
 	}}
 
+// deleteWhere selects by an index or by key.
+var deleteWhere = operation{name: "DeleteWhere",
+	run: func(ctx context.Context, s *scene) error {
+		table := s.indexed(s.store, s.story.declared[s.seed/2%2]...)
+		return errOf(table.DeleteWhere(ctx, []string{"", byID.Name}[s.seed/4%2], kv.All(), nil))
+	},
+	check: func(s *scene) {
+		s.checkCleared(s.began)
+		s.checkUnique()
+		s.checkIndex(byID)
+		s.checkIndex(byWrite)
+	}}
+
 func build(x index) operation {
 	return operation{name: "Build of " + x.Name,
 		run: func(ctx context.Context, s *scene) error { return s.indexed(s.store, x).Build(ctx) },
