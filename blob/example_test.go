@@ -51,7 +51,7 @@ func Example() {
 			http.Error(w, err.Error(), kv.HTTPStatus(err))
 			return
 		}
-		w.Header().Set("ETag", fmt.Sprintf(`"%s-%d"`, r.Info.ID, r.Info.Size))
+		w.Header().Set("ETag", fmt.Sprintf(`"%d"`, r.Info.Revision))
 		http.ServeContent(w, req, r.Info.Name, r.Info.Modified, r) // answers range requests, too
 	})
 

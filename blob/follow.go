@@ -1,6 +1,7 @@
 package blob
 
 import (
+	"bytes"
 	"io"
 	"iter"
 
@@ -30,15 +31,12 @@ func (r *Reader) Follow() iter.Seq2[[]byte, error] {
 			case err != nil:
 			case change.Revision < v.Revision:
 				continue // a stale read has begun the watch before the version of r
-			case h.ID != v.ID || h.Size < v.Size: // a blob shrinks if an import puts back an earlier head
-				err = ErrReplaced
 			default:
-				v, err = v.newVersion(v.ctx, h, change.Revision)
+				v, err = v.next(h, change.Revision)
 			}
-			// The caller may keep each piece, because this loop has its own versions and never goes back.
 			for err == nil && offset < h.Size {
 				var p piece
-				if p, err = v.pieceAt(offset); err == nil && !yield(p.data[offset-p.start:], nil) {
+				if p, err = v.pieceAt(offset); err == nil && !yield(bytes.Clone(p.data[offset-p.start:]), nil) {
 					return
 				}
 				offset = p.end
@@ -52,4 +50,21 @@ func (r *Reader) Follow() iter.Seq2[[]byte, error] {
 			}
 		}
 	}
+}
+
+// next returns the version of a later head, or ErrReplaced unless that continues v. An import can put
+// back an earlier head with the same ID, and the blob can then grow in another way.
+func (v *version) next(h head, at kv.Revision) (*version, error) {
+	if h.ID != v.ID || h.Size < v.Size {
+		return nil, ErrReplaced
+	}
+	next, err := v.newVersion(v.ctx, h, at)
+	tail := make([]byte, len(v.tail.data))
+	if err == nil {
+		_, err = next.ReadAt(tail, v.tail.start)
+	}
+	if err == nil && !bytes.Equal(tail, v.tail.data) {
+		err = ErrReplaced
+	}
+	return next, err
 }

@@ -38,7 +38,7 @@ type replacement struct {
 	options kv.SetOptions
 
 	// These are set only for an upload; see upload.go.
-	guard         []kv.Compare // holds while the upload's marker exists
+	guard         []kv.Compare // holds while the upload's marker, its first chunk and its latest one exist
 	heartbeat     sync.WaitGroup
 	stopHeartbeat context.CancelFunc
 }
@@ -108,11 +108,11 @@ func (r *replacement) oldRemains() []kv.Compare {
 	return []kv.Compare{lower, upper}
 }
 
-// guarded runs ops in one transaction, unless the upload's marker is gone.
+// guarded runs ops in one transaction, unless a part of the upload is gone.
 func (r *replacement) guarded(ctx context.Context, ops ...kv.Op) (kv.TxnResult, error) {
 	res, err := r.keys().Txn(ctx, kv.Txn{If: r.guard, Then: ops})
 	if err == nil && !res.Succeeded {
-		err = refuse(kv.ErrLeaseNotFound, "the upload has outlasted its TTL, or could not reach the store for a minute")
+		err = refuse(kv.ErrLeaseNotFound, "the upload has outlasted its TTL, could not reach the store for a minute, or was deleted")
 	}
 	return res, err
 }

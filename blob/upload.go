@@ -49,6 +49,8 @@ func (r *replacement) upload(ctx context.Context, source io.Reader) ([]kv.Op, er
 		if _, err := r.guarded(ctx, ops...); err != nil {
 			return nil, err
 		}
+		// A restore can bring the marker back with only the first chunks, and ClearRange begins with those.
+		r.guard = append(r.guard[:min(len(r.guard), 2)], kv.Exists(chunkKey(r.ID, r.Size)))
 	}
 }
 
@@ -71,9 +73,10 @@ func (r *replacement) beginUpload(ctx context.Context) error {
 	}
 	r.Lease = res.Results[1].Items[0].Lease
 	r.options.TTL = 0 // the lease exists now
+	renewal := kv.Txn{If: []kv.Compare{kv.Exists(marker)}, Then: []kv.Op{alive}}
 	r.heartbeat.Go(func() {
 		for wait.Pause(ctx, nil, aliveTTL/4) == nil {
-			_, _ = r.guarded(ctx, alive) // the next chunk finds out whether a failure has mattered
+			_, _ = r.keys().Txn(ctx, renewal) // the next chunk finds out whether a failure has mattered
 		}
 	})
 	return nil
@@ -115,11 +118,12 @@ func (b Bucket) Sweep(ctx context.Context) error {
 	for item, err := range kv.Sub(b.keys(), uploads).Scan(ctx, kv.All(), kv.Reverse()) {
 		headKey := string(item.Value)
 		if strings.HasPrefix(headKey, heads) && previous != item.Key+aliveSuffix {
-			// A copy of earlier keys can bring back the marker of an upload that has been committed.
+			// A copy of earlier keys can bring back the marker of an upload that has been committed,
+			// and an import can write its head at any time.
 			var items map[string]kv.Item
 			items, err = b.keys().GetMany(ctx, headKey)
 			if h, _ := decode(items[headKey], err); err == nil && h.ID != item.Key {
-				err = b.discard(ctx, item.Key, kv.Absent(uploads+item.Key+aliveSuffix))
+				err = b.discard(ctx, item.Key, kv.Absent(uploads+item.Key+aliveSuffix), kv.RevisionIs(headKey, items[headKey].ModRevision))
 			}
 		}
 		if err != nil {
