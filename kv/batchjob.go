@@ -21,6 +21,8 @@ type batchJob[P any] struct {
 	// is key itself.
 	subject func(key string) string
 	flags   flagKeys
+	// busy, if it is not nil, gets each key that is left to its writers. Nothing is reported for such a key then.
+	busy func(key string)
 }
 
 // flagKeys recognizes keys that the work for any record may set, and that do no harm if they are
@@ -56,7 +58,7 @@ const busyAttempts = 3
 
 // run does the work for keys, if possible in one transaction. After a conflict, each key gets its
 // own conditions, so that a busy key does not hold up the others. If blamesWrites accepts the
-// error, the caller should divide the keys.
+// error, the caller should divide the keys. An error comes with the reports of the work that is known to be done.
 func (j batchJob[P]) run(ctx context.Context, keys []string) (found []P, err error) {
 	if len(keys) == 1 {
 		return j.alone(ctx, keys[0], &contest{attempts: busyAttempts})
@@ -65,22 +67,21 @@ func (j batchJob[P]) run(ctx context.Context, keys []string) (found []P, err err
 	if !errors.Is(err, ErrConflict) && !errors.Is(err, errDropped) { // inconsistent reads can make an index seem dropped
 		return found, err
 	}
-	found = nil
 	var g *guessing
 	for attempt := 1; attempt < busyAttempts && len(keys) > 0; attempt++ {
 		if g, err = newGuessing(ctx, j.store, j.likely(keys)); err != nil {
-			return nil, err
+			return found, err
 		}
 		var more []P
 		if more, keys, err = j.separately(ctx, g, keys); err != nil {
-			return nil, err
+			return found, err
 		}
 		found = append(found, more...)
 	}
 	for _, key := range keys {
 		more, err := j.alone(ctx, key, &contest{since: g.rev})
 		if err != nil {
-			return nil, err
+			return found, err
 		}
 		found = append(found, more...)
 	}
@@ -124,7 +125,10 @@ func (j batchJob[P]) together(ctx context.Context, keys []string) (found []P, er
 	if err == nil && (tx.Changes() || len(found) > 0) {
 		_, err = commitOrConflict(ctx, j.store, tx.Txn())
 	}
-	return found, err
+	if err != nil {
+		return nil, err
+	}
+	return found, nil
 }
 
 // keyWork is the work for one key, before its commit.
@@ -187,10 +191,14 @@ func (j batchJob[P]) alone(ctx context.Context, key string, c *contest) (found [
 		}
 		return err
 	})
-	if errors.Is(err, errBusy) {
+	switch {
+	case errors.Is(err, errBusy) && j.busy != nil:
+		j.busy(key)
+		return nil, nil
+	case errors.Is(err, errBusy), err == nil:
 		return found, nil
 	}
-	return found, err
+	return nil, err
 }
 
 // contest limits how often an Update competes with the writers of a key.

@@ -49,14 +49,12 @@ func (w *IndexedWriter[T]) Set(key string, value T, opts ...SetOption) error {
 }
 
 // Delete adds a write that deletes key and its index rows.
-func (w *IndexedWriter[T]) Delete(key string) error { return w.deleteIf(key, nil) }
-
-func (w *IndexedWriter[T]) deleteIf(key string, applies func(old Item) bool) error {
+func (w *IndexedWriter[T]) Delete(key string) error {
 	if key == "" {
 		return w.p.refuse(key, errEmptyKey)
 	}
 	full := w.table.Prefix + key
-	return w.p.add(key, bulkRecord[T]{&recordWrite[T]{key: key, delete: true, applies: applies}, []string{full}}, len(full)+rowOverhead, full)
+	return w.p.add(key, bulkRecord[T]{&recordWrite[T]{key: key, delete: true}, []string{full}}, len(full)+rowOverhead, full)
 }
 
 // Flush waits until all writes are complete. See BulkWriter.Flush.

@@ -36,9 +36,9 @@ func (t IndexedTable[T]) Clear(ctx context.Context) error {
 func (t IndexedTable[T]) clear(ctx context.Context, began Revision) error {
 	copiesLeft := t.removeCopies(ctx, began) != nil // if the disk is full, deleting the records must still be tried
 	err := t.inRecordBatches(ctx, began, func(keys []string) error {
-		err := t.deleteRecords(ctx, keys, recordWrite[T]{delete: true})
+		_, err := t.deleteRecords(ctx, keys, recordWrite[T]{delete: true}, nil)
 		if len(keys) == 1 && refusedWith(err, ErrTooLarge) { // the record has too many rows
-			err = t.deleteRecords(ctx, keys, recordWrite[T]{delete: true, leaveRows: true})
+			_, err = t.deleteRecords(ctx, keys, recordWrite[T]{delete: true, leaveRows: true}, nil)
 		}
 		return err
 	})
@@ -68,24 +68,6 @@ func (t IndexedTable[T]) inRecordBatches(ctx context.Context, began Revision, do
 			return nil
 		}
 		return walk.Divide(keys, blamesWrites, do)
-	})
-}
-
-// deleteRecords applies deletion to each of the keys, which include Prefix. It leaves a record that
-// is written during each attempt.
-func (t IndexedTable[T]) deleteRecords(ctx context.Context, keys []string, deletion recordWrite[T]) error {
-	job := batchJob[struct{}]{store: t.Store, shared: []string{t.listKey()}, flags: t.isSweepFlag, do: func(tx *Tx, keys []string) ([]struct{}, error) {
-		indexes, err := t.maintained(tx)
-		for i := 0; i < len(keys) && err == nil; i++ {
-			deletion.key = keys[i][len(t.Prefix):]
-			_, _, err = t.apply(tx, indexes, &deletion)
-		}
-		return nil, err
-	}}
-	return t.evenIfFull(ctx, func(mode deletionMode) error {
-		deletion.mode = mode
-		_, err := job.run(ctx, keys)
-		return err
 	})
 }
 

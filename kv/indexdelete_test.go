@@ -79,6 +79,25 @@ func TestDeleteWhereChecksEachRecordAgain(t *testing.T) {
 	})
 }
 
+func TestDeleteWhereReportsABusyRecordAfterTheOthers(t *testing.T) {
+	onBoth(t, func(t *testing.T, s kv.KV) {
+		table := users(s, byTag)
+		for _, key := range strings.Fields("ann bob cy") {
+			put(t, table, key, user{})
+		}
+		n, err := table.DeleteWhere(t.Context(), "", kv.All(), func(e kv.Entry[user]) bool {
+			if e.Key == "ann" {
+				put(t, kv.Table[user]{Store: s, Prefix: table.Prefix}, "ann", e.Value)
+			}
+			return true
+		})
+		if n != 2 || !errors.Is(err, kv.ErrConflict) || !strings.Contains(err.Error(), "users/ann") {
+			t.Errorf("DeleteWhere = %d, %v; want 2, and a conflict that names the record", n, err)
+		}
+		wantKeys(t, table.Scan(t.Context(), kv.All()), "ann")
+	})
+}
+
 func TestDeleteWhereLeavesWhatIsNoRecord(t *testing.T) {
 	onBoth(t, func(t *testing.T, s kv.KV) {
 		ctx, table := t.Context(), users(s)

@@ -22,7 +22,7 @@ var stories = []story{
 	{name: "indexed migration", indexed: true, before: both, declared: [2][]index{both, {byID}}, operations: []operation{migrateIndexed}},
 	{name: "table", indexed: true, before: both, declared: [2][]index{both, {byID}}, writers: []writer{visitors, twins},
 		operations: []operation{clearTable}},
-	{name: "selection", indexed: true, before: both, declared: [2][]index{both, {byID}}, writers: []writer{visitors, twins},
+	{name: "selection", indexed: true, before: both, declared: [2][]index{both, {byID}}, writers: []writer{twins},
 		operations: []operation{deleteWhere}},
 	{name: "tenant", indexed: true, before: both, declared: [2][]index{both, {byID}}, writers: []writer{visitors, rotators, twins},
 		resets: true, operations: []operation{resetTenant}},

@@ -135,14 +135,29 @@ var clearTable = operation{name: "Clear",
 		s.checkIndex(byWrite)
 	}}
 
-// deleteWhere selects by an index or by key.
-var deleteWhere = operation{name: "DeleteWhere",
+// isHot reports whether the traffic writes a record so often that it may never be checked and deleted in between.
+func (s *scene) isHot(key string) bool {
+	for i := range s.hot {
+		if key == oldKey(i) {
+			return true
+		}
+	}
+	return false
+}
+
+// deleteWhere selects all but the hot records, by an index or by key.
+var deleteWhere = operation{name: "DeleteWhere", history: true,
 	run: func(ctx context.Context, s *scene) error {
 		table := s.indexed(s.store, s.story.declared[s.seed/2%2]...)
-		return errOf(table.DeleteWhere(ctx, []string{"", byID.Name}[s.seed/4%2], kv.All(), nil))
+		index := []string{"", byID.Name}[s.seed/4%2]
+		return errOf(table.DeleteWhere(ctx, index, kv.All(), func(e kv.Entry[order]) bool { return !s.isHot(e.Key) }))
 	},
 	check: func(s *scene) {
-		s.checkCleared(s.began)
+		for _, e := range s.stored() {
+			if old := e.CreateRevision <= s.began; old != s.isHot(e.Key) {
+				s.Errorf("record %s is from revision %d, and the deletion began at %d", e.Key, e.CreateRevision, s.began)
+			}
+		}
 		s.checkUnique()
 		s.checkIndex(byID)
 		s.checkIndex(byWrite)
