@@ -61,7 +61,7 @@ func (a *app) restore(ctx context.Context, cfg replkv.Config, from string, s *so
 		return out, err
 	}
 	if !cli.IsArchive(from) {
-		out.BackupInfo, err = s.RestoreFile(ctx, cfg, from, func() (io.ReadCloser, error) { return a.openBackup(from, "restore", &s.Keys) })
+		out.BackupInfo, err = s.RestoreFile(ctx, cfg, from, func() (io.ReadCloser, error) { return a.openBackup(ctx, from, "restore", &s.Keys) })
 		return out, err
 	}
 	src, err := s.In(remote, from)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -105,12 +106,15 @@ With --encrypt-to, only the checksums are verified, because no plain text may re
 
 // saveFile calls write with a temporary file, and renames that to name if write succeeds.
 func saveFile(name string, write func(*os.File) error) error {
+	if name == "" {
+		return badUsage("FILE is empty: name a file")
+	}
 	if info, err := os.Stat(name); err == nil && info.IsDir() {
 		return badUsage("%s is a directory: name a file", line(name))
 	}
-	f, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".partial-*")
+	f, err := os.CreateTemp(filepath.Dir(name), "replkv.partial-*")
 	if err != nil {
-		return err
+		return &os.PathError{Op: "create", Path: name, Err: cmp.Or(errors.Unwrap(err), err)}
 	}
 	if err = errors.Join(write(f), f.Sync(), f.Close()); err == nil {
 		err = os.Rename(f.Name(), name)
@@ -128,7 +132,7 @@ func (a *app) verifyCommand() *cobra.Command {
 		Short:   "Check that a backup can be restored, and show what it contains",
 		Example: "  replkv verify monday.backup\n  replkv verify monday.backup.age --identity key.txt",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			f, err := a.openBackup(args[0], "verify", &keys)
+			f, err := a.openBackup(cmd.Context(), args[0], "verify", &keys)
 			if err != nil {
 				return err
 			}
@@ -279,10 +283,10 @@ func membersText(members []replkv.Member) string {
 }
 
 // openInput opens a file, or stdin if the name is "-". The returned reader displays its progress.
-func (a *app) openInput(name, what string) (*countedFile, error) {
+func (a *app) openInput(ctx context.Context, name, what string) (*countedFile, error) {
 	in, total := io.NopCloser(a.in), int64(0)
 	if name != "-" {
-		f, err := os.Open(input.File(name))
+		f, err := openFile(ctx, input.File(name), os.O_RDONLY)
 		if err != nil {
 			return nil, err
 		}
@@ -292,12 +296,12 @@ func (a *app) openInput(name, what string) (*countedFile, error) {
 		in = f
 	}
 	p := a.progress(what, total)
-	return &countedFile{io.TeeReader(in, p), in, p}, nil
+	return &countedFile{io.TeeReader(&interruptible{ctx, in}, p), in, p}, nil
 }
 
 // openBackup is like openInput, and decrypts the file if necessary.
-func (a *app) openBackup(name, what string, keys *cli.Keys) (io.ReadCloser, error) {
-	counted, err := a.openInput(name, what)
+func (a *app) openBackup(ctx context.Context, name, what string, keys *cli.Keys) (io.ReadCloser, error) {
+	counted, err := a.openInput(ctx, name, what)
 	if err != nil {
 		return nil, err
 	}

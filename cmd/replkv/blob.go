@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -123,11 +124,11 @@ func (a *app) putBlob(ctx context.Context, db *cluster, args []string) error {
 	if _, err := b.Open(ctx, name); sealed.NeedsOtherKeys(err) { // Put reports any other cause that matters
 		return blobError(name, err)
 	}
-	f, err := a.openInput(args[2], "put")
+	f, err := a.openInput(ctx, args[2], "put")
 	if err != nil {
 		return err
 	}
-	info, err := b.Put(ctx, name, &interruptible{ctx, f})
+	info, err := b.Put(ctx, name, f)
 	f.Close()
 	if err != nil {
 		return blobError(name, err)
@@ -162,6 +163,11 @@ func (a *app) getBlob(ctx context.Context, db readable, args []string) error {
 	case a.isStream(file):
 		err = a.writeStream(ctx, file, write)
 	default:
+		if _, err := os.Readlink(file); err == nil { // like cp, keep the link and replace its target
+			if file, err = filepath.EvalSymlinks(file); err != nil {
+				return err
+			}
+		}
 		err = saveFile(file, func(f *os.File) error { return write(f) })
 	}
 	return blobError(args[1], err)

@@ -209,3 +209,14 @@ func TestBlobIsSuggestedForALargeValue(t *testing.T) {
 		}
 	}
 }
+
+func TestBlobGetUsesTheGivenFileName(t *testing.T) {
+	t.Parallel()
+	b := newBucket(t)
+	b.put("a", []byte("text"))
+	long := filepath.Join(t.TempDir(), strings.Repeat("x", 250))
+	b.call(0, "", "blob", "get", b.Prefix, "a", long)
+	wantOnlyFile(t, long, []byte("text"))
+	b.call(exitFailed, "file: ", "blob", "get", b.Prefix, "a", filepath.Join(t.TempDir(), "missing", "file"))
+	b.call(exitUsage, "FILE is empty", "blob", "get", b.Prefix, "a", "")
+}

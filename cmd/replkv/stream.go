@@ -25,7 +25,11 @@ func (a *app) writeStream(ctx context.Context, name string, write func(io.Writer
 			return write(w)
 		}
 	}
-	f, err := openStream(ctx, name)
+	flags := os.O_WRONLY
+	if info, err := os.Stat(name); err == nil && info.Mode().IsRegular() {
+		flags |= os.O_APPEND // a descriptor, whose file the shell has truncated if that was wanted
+	}
+	f, err := openFile(ctx, name, flags)
 	if err != nil {
 		return err
 	}
@@ -43,13 +47,9 @@ func isOnDisk(f *os.File) bool {
 	return err == nil && (info.Mode().IsRegular() || info.Mode().Type() == os.ModeDevice)
 }
 
-// openStream opens a stream for writing. For a pipe, it waits until there is a reader or ctx is
-// done.
-func openStream(ctx context.Context, name string) (*os.File, error) {
-	flags := os.O_WRONLY
-	if info, err := os.Stat(name); err == nil && info.Mode().IsRegular() {
-		flags |= os.O_APPEND // a descriptor, whose file the shell has truncated if that was wanted
-	}
+// openFile is like os.OpenFile for a file that exists. For a pipe, it waits until the other end is
+// open or ctx is done.
+func openFile(ctx context.Context, name string, flags int) (*os.File, error) {
 	var f *os.File
 	opened := make(chan error, 1)
 	go func() {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"filippo.io/age"
 
@@ -167,5 +168,40 @@ func TestInterruptEndsTheWaitForAStream(t *testing.T) {
 	cancel()
 	if code := run(ctx, []string{"secret", name}, nil, io.Discard, io.Discard); code == 0 {
 		t.Error("exit code 0, although the pipe has no reader")
+	}
+}
+
+func TestBlobGetWritesThroughALink(t *testing.T) {
+	t.Parallel()
+	b, target, link := newBucket(t), tempFile(t, "earlier content"), filepath.Join(t.TempDir(), "link")
+	b.put("a", []byte("text"))
+	succeeds(t, os.Symlink(target, link))
+	b.call(0, "", "blob", "get", b.Prefix, "a", link)
+	wantOnlyFile(t, target, []byte("text"))
+	succeeds(t, os.Remove(target))
+	b.call(exitFailed, "no such file", "blob", "get", b.Prefix, "a", link)
+}
+
+func TestWaitingForAPipesWriterCanBeInterrupted(t *testing.T) {
+	t.Parallel()
+	b := newBucket(t)
+	for _, args := range [][]string{append([]string{"blob", "put", b.Prefix, "a"}, b.flags...), append([]string{"import"}, b.flags...), {"verify"}} {
+		pipe := filepath.Join(t.TempDir(), "pipe")
+		succeeds(t, syscall.Mkfifo(pipe, 0o600))
+		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+		ended := make(chan int, 1)
+		go func() { ended <- run(ctx, append(args, pipe), nil, io.Discard, io.Discard) }()
+		select {
+		case code := <-ended:
+			if code == 0 {
+				t.Errorf("%s has succeeded without input", args[0])
+			}
+		case <-time.After(10 * time.Second):
+			t.Errorf("%s ignores the interruption", args[0])
+		}
+		cancel()
+		if w, err := os.OpenFile(pipe, os.O_RDWR, 0); err == nil { // ends the open that still waits
+			w.Close()
+		}
 	}
 }
