@@ -364,3 +364,50 @@ func TestRestoreRefusesAPlainBlobOverAnEncryptedOne(t *testing.T) {
 		b.wantChunks(1)
 	})
 }
+
+func TestVersionsOfADocumentAreNotTakenForChunks(t *testing.T) {
+	t.Parallel()
+	b := newBucket(t)
+	versions := func(letter string, numbers ...int) string {
+		var text strings.Builder
+		for _, n := range numbers {
+			fmt.Fprintf(&text, `{"key":"doc/EDILLYZKOUWXLUVSRIPVGL3ZUB/%016x","value":"%d%s"}`+"\n", n, n, strings.Repeat(letter, 5000))
+		}
+		return tempFile(t, text.String())
+	}
+	for _, flags := range [][]string{b.flags, issueTo(t, b.flags, "--write", "doc/")} {
+		b.flags = flags
+		for _, letter := range []string{"a", "b"} {
+			b.call(0, "4 keys written", "import", versions(letter, 1, 2, 10_000, 10_001))
+		}
+		history, _ := presentSources(t, b.db)
+		b.call(0, "", "import", versions("c", 2, 3))
+		b.call(0, "1 deleted", append([]string{"copy", "doc/", "--delete"}, history...)...)
+	}
+}
+
+func TestCopyDeletesABlobBesideOtherKeys(t *testing.T) {
+	t.Parallel()
+	b := newBucket(t)
+	b.call(0, "", "set", b.Prefix+"p", "1")
+	history, _ := presentSources(t, b.db)
+	b.put("a", noise(1, 2*chunkBytes))
+	b.call(0, "3 deleted", append([]string{"copy", b.Prefix, "--delete"}, history...)...)
+	b.wantChunks(0)
+}
+
+func TestHeadIsNotTakenForALock(t *testing.T) {
+	t.Parallel()
+	from, to := newBucket(t), newBucket(t)
+	from.put("a", nil)
+	history, _ := presentSources(t, from.db)
+	lease, err := from.db.Grant(t.Context(), time.Hour)
+	succeeds(t, err)
+	name := fmt.Sprintf("%016x", int64(lease))
+	from.put(name, noise(1, 2*chunkBytes), kv.WithLease(lease))
+	to.call(0, "4 keys written", "import", tempFile(t, from.export()))
+	to.want(name, noise(1, 2*chunkBytes))
+
+	from.call(0, "3 deleted", append([]string{"copy", from.Prefix, "--delete"}, history...)...)
+	from.wantChunks(0)
+}

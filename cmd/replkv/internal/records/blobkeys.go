@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"regexp"
 	"strconv"
+	"strings"
 
 	"github.com/replkv/replkv/internal/base/sealed"
 )
@@ -12,17 +13,15 @@ import (
 // This file knows the stored format of package blob, which docs/internals/format.md describes.
 
 const (
-	idLength       = 26
 	endLength      = 16      // the hex digits that end the key of a chunk
 	tailBytes      = 4 << 10 // each chunk is larger
 	cipherOverhead = 57      // an encrypted chunk is this much longer than its content
 )
 
 var (
-	// chunkKey matches what follows the bucket's prefix in the key of a chunk.
-	chunkKey = regexp.MustCompile(`c/[A-Z2-7]{26}/[0-9a-f]{16}$`)
-	// uploadKey is the same for the two keys of an upload.
-	uploadKey = regexp.MustCompile(`u/[A-Z2-7]{26}(/alive)?$`)
+	// partKey matches what follows the bucket's prefix in the key of a chunk or of an upload. The
+	// blob's ID is in the first group for a chunk, and in the second group for an upload.
+	partKey = regexp.MustCompile(`(?:c/([A-Z2-7]{26})/[0-9a-f]{16}|u/([A-Z2-7]{26})(?:/alive)?)$`)
 	// headLine matches the first line of a head. Its group stays the same while the head refers to the
 	// same folder of chunks, or to none.
 	headLine = regexp.MustCompile(`^(\{"chunked":(?:false|true,"id":"[A-Z2-7]{26})).*\n`)
@@ -36,27 +35,51 @@ type head struct {
 
 	start     string // the group of headLine
 	encrypted bool
+	lastEnd   int64 // the offset after the last chunk
 }
 
 func parseHead(value []byte) (h head) {
 	if m := headLine.FindSubmatch(value); m != nil && json.Unmarshal(m[0], &h) == nil {
 		h.start = string(m[1])
 		h.encrypted = sealed.Is(value[len(m[0]):]) // a Cipher also encrypts an empty tail
+		h.lastEnd = h.Size - contentBytes(value[len(m[0]):])
 	}
 	return h
 }
 
-// isChunk also checks the size, because an application's own keys can have the form of a chunk's.
+// contentBytes returns how many bytes of the blob a chunk or a tail has.
+func contentBytes(value []byte) int64 {
+	if sealed.Is(value) {
+		return int64(len(value) - cipherOverhead)
+	}
+	return int64(len(value))
+}
+
+// splitPart returns the bucket's prefix and the blob's ID if key has the form of a chunk's or an upload's key.
+// Otherwise the ID is empty. An application's own keys can have that form too.
+func splitPart(key string) (bucket, id string) {
+	m := partKey.FindStringSubmatch(key)
+	if m == nil {
+		return "", ""
+	}
+	return strings.TrimSuffix(key, m[0]), m[1] + m[2]
+}
+
+// isChunk reports whether a key and its value have the form of a chunk.
 func isChunk(key string, value []byte) bool {
-	return len(value) > tailBytes && chunkKey.MatchString(key)
+	if len(value) <= tailBytes {
+		return false
+	}
+	m := partKey.FindStringSubmatch(key)
+	return m != nil && m[1] != ""
 }
 
 // keyAt returns the key of a chunk that ends at offset.
 func keyAt(folder string, offset int64) string { return fmt.Sprintf("%s%016x", folder, offset) }
 
-// startOf returns the folder of a chunk, and a key that sorts between the previous chunk and this one.
+// startOf returns the folder of a chunk, and the key that the previous chunk must have.
 func startOf(key string, value []byte) (folder, start string) {
 	folder = key[:len(key)-endLength]
 	end, _ := strconv.ParseInt(key[len(folder):], 16, 64)
-	return folder, keyAt(folder, end-int64(len(value))+cipherOverhead+1)
+	return folder, keyAt(folder, end-contentBytes(value))
 }

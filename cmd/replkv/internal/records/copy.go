@@ -1,7 +1,6 @@
 package records
 
 import (
-	"cmp"
 	"context"
 	"iter"
 	"slices"
@@ -86,7 +85,7 @@ func (c *Copier) prune(ctx context.Context, r kv.Range) error {
 	kept, err, more := next()
 	live := kvimpl.NewKeyWalk(ctx, c.DB, r)
 	live.Began = c.Began
-	chunks := map[string][]string{} // by the prefix of their bucket
+	parts := map[string][]string{} // what may be chunks and uploads, by the prefix of their bucket
 	failed := live.Each(pageRecords, func(items []kv.Item) error {
 		var surplus []string
 		for _, item := range items {
@@ -96,44 +95,56 @@ func (c *Copier) prune(ctx context.Context, r kv.Range) error {
 			if err != nil {
 				return err
 			}
-			// A pause may be what keeps the workers away from a queue that is half restored.
-			if _, kind := inventory.SplitQueueKey(item.Key); kept.Key == item.Key || kind == inventory.PausedKeys || lockkey.Is(item.Key, item.Lease) {
+			if kept.Key == item.Key {
 				continue
 			}
-			// An upload may still be running. If it is not, package blob sweeps it with all its chunks.
-			if at := uploadKey.FindStringIndex(item.Key); at != nil && chunks[item.Key[:at[0]]] != nil {
+			spared, err := c.spares(ctx, item)
+			if err != nil {
+				return err
+			}
+			if spared {
 				continue
 			}
-			if at := chunkKey.FindStringIndex(item.Key); at != nil && c.DryRun == nil {
-				bucket := item.Key[:at[0]]
-				chunks[bucket] = append(chunks[bucket], item.Key)
+			if bucket, id := splitPart(item.Key); id != "" && c.DryRun == nil {
+				parts[bucket] = append(parts[bucket], item.Key)
 			} else {
 				surplus = append(surplus, item.Key)
 			}
 		}
 		return c.remove(ctx, surplus)
 	})
-	for bucket, keys := range chunks {
+	for bucket, keys := range parts {
 		if failed == nil {
-			failed = c.removeChunks(ctx, bucket, keys)
+			failed = c.removeParts(ctx, bucket, keys)
 		}
 	}
 	return failed
 }
 
-// removeChunks deletes those of a bucket's chunks that no head and no upload refers to. A head can stay although
-// the source has another one, for example because of IfAbsent, or because a program has just written it.
-func (c *Copier) removeChunks(ctx context.Context, bucket string, keys []string) error {
-	inUse := map[string]bool{}
-	name := len(bucket + "c/") // where a key continues after its folder
-	// One scan reads the heads in n/ and the uploads in u/, so it cannot miss an upload that commits.
-	for item, err := range c.DB.Scan(ctx, kv.Between(bucket+"n/", bucket+"v")) {
-		if err != nil {
-			return err
-		}
-		inUse[cmp.Or(parseHead(item.Value).ID, item.Key[name:])] = true
+// spares reports whether a key belongs to a lock or is a queue's pause. A pause may be what keeps the workers
+// away from a queue that is half restored.
+func (c *Copier) spares(ctx context.Context, item kv.Item) (bool, error) {
+	_, kind := inventory.SplitQueueKey(item.Key)
+	spared := kind == inventory.PausedKeys || lockkey.Is(item.Key, item.Lease)
+	if !spared || !strings.Contains(item.Key, "n/") {
+		return spared, nil
 	}
-	return c.remove(ctx, slices.DeleteFunc(keys, func(key string) bool { return inUse[key[name:name+idLength]] }))
+	items, err := c.DB.GetMany(ctx, item.Key) // a blob's name can have any form
+	return parseHead(items[item.Key].Value).start == "", err
+}
+
+// removeParts deletes those of the keys whose ID belongs to no blob and no upload of the bucket. A head can
+// stay although the source has another one, for example because of IfAbsent. An upload may still be
+// running. If it is not, package blob sweeps it with all its chunks.
+func (c *Copier) removeParts(ctx context.Context, bucket string, keys []string) error {
+	inUse, err := idsInUse(ctx, c.DB, bucket)
+	if err != nil {
+		return err
+	}
+	return c.remove(ctx, slices.DeleteFunc(keys, func(key string) bool {
+		_, id := splitPart(key)
+		return inUse[id]
+	}))
 }
 
 // remove deletes keys. Like Load, it marks records, and leaves alone the keys of the indexes that

@@ -28,7 +28,7 @@ type blobStore struct {
 func (s blobStore) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
 	asked := len(t.Else)
 	var mu sync.Mutex // protects t
-	_, err := concurrently(t.Then, func(op kv.Op) error {
+	_, err := concurrently(s.withoutPlainDeletions(ctx, t.Then), func(op kv.Op) error {
 		key, _ := op.Range.Single()
 		if isChunk(key, op.Value) {
 			return s.checkChunk(ctx, key, op.Value)
@@ -49,20 +49,76 @@ func (s blobStore) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
 	return res, err
 }
 
-// checkChunk refuses a chunk that overlaps a different one in the cluster, because readers would get a
-// mixture. A growing blob keeps its ID, so after a restore it can have two continuations.
+// withoutPlainDeletions returns ops without the deletions of keys that are known not to be heads. One
+// request examines them all. If it fails, prepareHead reads each key.
+func (s blobStore) withoutPlainDeletions(ctx context.Context, ops []kv.Op) (rest []kv.Op) {
+	var deletions, tests []kv.Op
+	for _, op := range ops {
+		if key, _ := op.Range.Single(); op.Kind != kv.OpDelete {
+			rest = append(rest, op)
+		} else if strings.Contains(key, "n/") {
+			deletions = append(deletions, op)
+			tests = append(tests, kv.TxnOp(kv.Txn{If: ValueBegins(key, `{"chunked":`)}))
+		}
+	}
+	if tests == nil {
+		return rest
+	}
+	res, err := s.KV.Txn(ctx, kv.Txn{Then: tests})
+	for i, op := range deletions {
+		if err != nil || res.Results[i].Txn.Succeeded {
+			rest = append(rest, op)
+		}
+	}
+	return rest
+}
+
+// checkChunk refuses a chunk that overlaps a different one of a blob in the cluster, because readers would
+// get a mixture. A growing blob keeps its ID, so after a restore it can have two continuations.
 func (s blobStore) checkChunk(ctx context.Context, key string, value []byte) error {
 	folder, start := startOf(key, value)
 	for other, err := range s.Scan(ctx, kv.Prefix(folder).After(start), kv.Limit(1)) {
 		if err != nil {
+			return unlessDenied(err)
+		}
+		if _, start := startOf(other.Key, other.Value); start >= key || bytes.Equal(other.Value, value) {
+			return nil
+		}
+		bucket, id := splitPart(key)
+		if inUse, err := idsInUse(ctx, s, bucket); !inUse[id] {
 			return err
 		}
-		if _, start := startOf(other.Key, other.Value); start < key && !bytes.Equal(other.Value, value) {
-			return fmt.Errorf(`%w: the blob with the ID in %q has other content in the cluster; `+
-				`find it with "replkv blob ls -o json", and delete it with "replkv blob rm"`, kv.ErrConflict, folder)
-		}
+		return fmt.Errorf(`%w: the blob with the ID in %q has other content in the cluster; `+
+			`find it with "replkv blob ls -o json", and delete it with "replkv blob rm"`, kv.ErrConflict, folder)
 	}
 	return nil
+}
+
+// idsInUse returns the IDs of a bucket's uploads and blobs. Only these tell the keys of a blob from other keys
+// of the same form. The uploads are read first, so that one which commits in between is not missed.
+func idsInUse(ctx context.Context, db kv.KV, bucket string) (map[string]bool, error) {
+	ids := map[string]bool{}
+	for _, folder := range []string{"u/", "n/"} {
+		for item, err := range db.Scan(ctx, kv.Prefix(bucket+folder)) {
+			if unlessDenied(err) != nil {
+				return nil, err
+			}
+			if folder == "n/" {
+				ids[parseHead(item.Value).ID] = true
+			} else if bytes.HasPrefix(item.Value, []byte("n/")) {
+				ids[item.Key[len(bucket+folder):]] = true
+			}
+		}
+	}
+	return ids, nil
+}
+
+// unlessDenied drops a refusal to read. The user of a bucket may read all of it, so the keys are not a bucket's.
+func unlessDenied(err error) error {
+	if errors.Is(err, kv.ErrPermissionDenied) {
+		return nil
+	}
+	return err
 }
 
 // prepareHead returns what a batch needs in addition if op writes or deletes a head. The branch Else runs if IfAbsent
@@ -87,13 +143,13 @@ func (s blobStore) prepareHead(ctx context.Context, key string, op kv.Op) (t kv.
 		return t, fmt.Errorf("%w: the blob is encrypted, and the command would store plain text, which the application may be unable to read; "+
 			"give --force to replace it", kv.ErrInvalidArgument)
 	}
-	_, n, err := s.findChunks(ctx, key, kept)
-	if n < kept.Chunks {
-		if err == nil && op.Lease != 0 { // the chunks may have expired
-			_, err = s.loader.presumed(ctx, op.Lease)
+	complete, err := s.requireChunks(ctx, key, kept)
+	if err != nil {
+		if errors.Is(err, kv.ErrConflict) && op.Lease != 0 { // the chunks may have expired
+			_, ended := s.loader.presumed(ctx, op.Lease)
+			err = cmp.Or(ended, err)
 		}
-		return t, cmp.Or(err, fmt.Errorf("%w: the blob has %d of its %d chunks, which must come before this key in the input; "+
-			"if a program has just replaced the blob, repeat the command", kv.ErrConflict, n, kept.Chunks))
+		return t, err
 	}
 	t.If = ValueBegins(key, gone.start) // unlike the revision, this survives a busy appender
 	if gone.start == "" || stays && gone.ID == kept.ID {
@@ -112,7 +168,28 @@ func (s blobStore) prepareHead(ctx context.Context, key string, op kv.Op) (t kv.
 	if stays {
 		return kv.Txn{Else: []kv.Op{kv.TxnOp(t)}}, err
 	}
+	t.If = append(t.If, complete...)
 	return t, err
+}
+
+// requireChunks checks that a head's chunks exist, and returns a condition that fails if they are deleted
+// afterwards. Sweep can do that without changing a head.
+func (s blobStore) requireChunks(ctx context.Context, key string, h head) ([]kv.Compare, error) {
+	folder, n, err := s.findChunks(ctx, key, h)
+	if err != nil || h.Chunks == 0 {
+		return nil, err
+	}
+	if n < h.Chunks {
+		return nil, fmt.Errorf("%w: the blob has %d of its %d chunks, which must come before this key in the input; "+
+			"if a program has just replaced the blob, repeat the command", kv.ErrConflict, n, h.Chunks)
+	}
+	last := keyAt(folder, h.lastEnd)
+	found, err := s.Count(ctx, kv.Key(last))
+	if err == nil && (found == 0 || n > h.Chunks) {
+		err = fmt.Errorf(`%w: the chunks in %q do not fit the blob; if "replkv blob ls -o json" has no blob with that ID, `+
+			`delete them with "replkv del --prefix", and repeat the command`, kv.ErrConflict, folder)
+	}
+	return []kv.Compare{kv.Exists(last)}, err
 }
 
 // findChunks returns the folder of a head's chunks, and how many of them exist. Both the bucket's prefix and
@@ -122,7 +199,7 @@ func (s blobStore) findChunks(ctx context.Context, key string, h head) (folder s
 		if h.Chunks > 0 && strings.HasPrefix(key[i:], "n/") {
 			folder = key[:i] + "c/" + h.ID + "/"
 			n, err = s.Count(ctx, kv.Between(folder, keyAt(folder, h.Size+1)))
-			if n > 0 || err != nil && !errors.Is(err, kv.ErrPermissionDenied) {
+			if n > 0 || unlessDenied(err) != nil {
 				break
 			}
 		}

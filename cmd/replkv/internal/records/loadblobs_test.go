@@ -218,3 +218,115 @@ func TestOtherKeysAreNotTakenForThoseOfBlobs(t *testing.T) {
 		wantCount(t, db, 3) // the source's keys, and the lock
 	})
 }
+
+// pruner returns a Copier that deletes all present keys of db, and writes the key "other".
+func pruner(t *testing.T, db *replkv.DB) *Copier {
+	c := &Copier{
+		Loader:   Loader{DB: db, Notes: io.Discard, Progress: func(Counts) {}},
+		Source:   replkvtest.Open(t),
+		Prefixes: []string{""},
+		Delete:   true,
+	}
+	_, err := c.Source.Set(t.Context(), "other", nil)
+	succeeds(t, err)
+	c.Began, err = db.Revision(t.Context())
+	succeeds(t, err)
+	return c
+}
+
+func TestCopyKeepsAnUploadWhoseChunksAreNewer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := replkvtest.Open(t)
+		var c *Copier
+		writes := 0
+		putLetters(t, beforeTxn{db, func(kv.Txn) {
+			switch writes++; writes {
+			case 2: // the first write has stored the marker
+				c = pruner(t, db)
+			case 5:
+				succeeds(t, c.Copy(t.Context()))
+			}
+		}}, "u")
+		wantLetters(t, db, "u")
+		wantCount(t, db, 8)
+	})
+}
+
+type beforeTxn struct {
+	*replkv.DB
+	do func(kv.Txn)
+}
+
+func (s beforeTxn) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
+	s.do(t)
+	return s.DB.Txn(ctx, t)
+}
+
+// Sweep deletes the chunks of a stale upload without touching a head.
+func TestImportWritesNoHeadAfterItsChunksAreDeleted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		source, db := replkvtest.Open(t), replkvtest.Open(t)
+		putLetters(t, source, "o")
+		l := Loader{Notes: io.Discard, DB: beforeTxn{db, func(txn kv.Txn) {
+			for _, op := range txn.Then {
+				if key, _ := op.Range.Single(); key == "n/a" {
+					if _, err := db.DeleteRange(t.Context(), kv.Prefix("c/")); err != nil {
+						t.Error(err)
+					}
+				}
+			}
+		}}}
+		err := l.Load(t.Context(), Read(strings.NewReader(exportOf(t, source, "")), FormatOwn, io.Discard))
+		if !errors.Is(err, kv.ErrConflict) {
+			t.Errorf("Load returns %v, want a conflict", err)
+		}
+		wantCount(t, db, 0)
+	})
+}
+
+// An interrupted import can leave chunks without a head.
+func TestImportWritesNoHeadOverChunksOfAnotherContinuation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		source, db := replkvtest.Open(t), replkvtest.Open(t)
+		files := blob.Bucket{Store: source}
+		info, err := files.Create(t.Context(), "log")
+		succeeds(t, err)
+		_, err = files.Append(t.Context(), "log", make([]byte, 6000))
+		succeeds(t, err)
+		folder := "c/" + info.ID + "/"
+		_, err = db.Set(t.Context(), keyAt(folder, 5000), []byte(strings.Repeat("x", 5000)))
+		succeeds(t, err)
+		text := exportOf(t, source, "")
+		l := Loader{DB: db, Notes: io.Discard}
+		err = l.Load(t.Context(), Read(strings.NewReader(text), FormatOwn, io.Discard))
+		if !errors.Is(err, kv.ErrConflict) || !strings.Contains(err.Error(), "del --prefix") {
+			t.Fatalf("Load returns %v, want a conflict with advice", err)
+		}
+		_, err = db.DeleteRange(t.Context(), kv.Prefix(folder))
+		succeeds(t, err)
+		importText(t, &Loader{DB: db}, text, Counts{Written: 2})
+	})
+}
+
+func TestCopyDoesNotReadEachKeyThatItDeletes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const keys = 3000
+		db := replkvtest.Open(t)
+		w := kv.NewBulkWriter(t.Context(), db)
+		for i := range keys {
+			succeeds(t, w.Set(fmt.Sprint("session/", i), nil))
+		}
+		succeeds(t, w.Flush())
+		var requests atomic.Int64
+		c := pruner(t, db)
+		c.DB = stepping{db, func() error {
+			requests.Add(1)
+			return nil
+		}}
+		succeeds(t, c.Copy(t.Context()))
+		wantCount(t, db, 1)
+		if n := requests.Load(); n > keys/20 {
+			t.Errorf("the copy has made %d requests for %d keys", n, keys)
+		}
+	})
+}
