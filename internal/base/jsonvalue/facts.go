@@ -63,10 +63,7 @@ func factsWithin(t reflect.Type, outer []reflect.Type) *facts {
 		f.needsDecoder = t.NumMethod() > 0
 	case reflect.Map, reflect.Pointer, reflect.Slice, reflect.Array:
 		f.plain = of(t.Elem()).plain
-		f.needsDecoder = of(t.Elem()).marshals && !f.plain // the decoder sets a pointer to nil if the marshaler writes null
-		if t.Kind() == reflect.Map {
-			f.needsDecoder = !isPlainKey(t.Key())
-		}
+		f.needsDecoder = t.Kind() == reflect.Map && !isPlainKey(t.Key())
 		if !opaque {
 			f.hasStructs = of(t.Elem()).hasStructs
 			f.element = elementOf(t.Elem())
@@ -85,9 +82,8 @@ func factsWithin(t reflect.Type, outer []reflect.Type) *facts {
 		f.invisible = invisibleFields(t, f.fields)
 		f.plain = len(f.invisible) == 0
 		for _, x := range f.fields {
-			plain := of(x.Type).plain
-			f.plain = f.plain && plain && x.key != "" && !x.hidden
-			f.needsDecoder = f.needsDecoder || x.unsettable || (!plain && (x.quoted || !x.IsExported()))
+			f.plain = f.plain && of(x.Type).plain && x.key != "" && !x.hidden
+			f.needsDecoder = f.needsDecoder || x.unsettable
 		}
 	default:
 		f.plain = true

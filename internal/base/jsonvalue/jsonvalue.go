@@ -10,8 +10,8 @@
 // What a type's own marshaler or unmarshaler chooses is no loss. Neither is an unexported field beside
 // exported ones.
 //
-// The check walks the value, and decodes each part that has such a method, to compare it with its
-// copy. A value of a plain type needs neither step.
+// The check walks the value. If a part has such a method, the check decodes the value, and compares it with
+// the copy. A value of a plain type needs neither step.
 //
 // The package also keeps the members of stored JSON that a type does not know; see [Keep].
 package jsonvalue
@@ -83,7 +83,7 @@ func encode(value any, v reflect.Value) ([]byte, error) {
 	if !factsOf(v.Type()).plain && isTooDeep(raw) {
 		return nil, fmt.Errorf("the value exceeds the decoder's depth of %d", maxDepth)
 	}
-	if lost := cmp.Or(findBadText(raw, v), findLoss(part{Value: v})); lost != nil {
+	if lost := cmp.Or(findBadText(raw, v), checkParts(raw, v)); lost != nil {
 		return nil, lost
 	}
 	return raw, nil

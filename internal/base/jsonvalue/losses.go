@@ -15,9 +15,24 @@ const (
 	isBesideMethod = `is hidden by the marshaler or unmarshaler of the embedded field %s; give that field a name, or tag this one with json:"-"`
 	isInvisible    = "has the type %v, whose data JSON cannot see; give that type a marshaler and an unmarshaler (and use a pointer if they need one), use another type, or set a Codec"
 	isRounded      = "has an integer beyond 2^53 in an interface, which JSON would round; use a concrete type or a string"
-	isUndecodable  = "could not be decoded into its type %v; use a concrete type that can, a string or json.RawMessage, or set a Codec (for a protobuf oneof, that of package github.com/replkv/replkv/protocodec): %w"
+	isUndecodable  = "could not be decoded into its type; use a concrete type that can, a string or json.RawMessage, or set a Codec (for a protobuf oneof, that of package github.com/replkv/replkv/protocodec): %w"
 	needsPointer   = "has the type %v, whose marshaler JSON calls only through a pointer; use a pointer, or give that method a value receiver, which a map's key needs"
 )
+
+// undecided is the result of findLoss for a value that must be decoded first.
+var undecided = &loss{}
+
+// checkParts decodes raw, the encoding of v, only if the types of v's parts do not show what that would give.
+func checkParts(raw []byte, v reflect.Value) *loss {
+	if l := findLoss(part{Value: v}); l != undecided {
+		return l
+	}
+	back, err := decode(raw, v.Type())
+	if err != nil {
+		return lost(isUndecodable, err).below("%s", FailingField(raw, v.Type()))
+	}
+	return findLoss(part{Value: v, back: back, decoded: true})
+}
 
 // findLoss returns the first part of p that JSON would lose, or nil. A part is not lost if the decoded
 // copy has it, because an unmarshaler may restore it, for example by compiling a pattern again.
@@ -31,11 +46,7 @@ func findLoss(p part) *loss {
 	case !p.untyped && p.isSkipped() && needsMarshaler(p.Value):
 		return lost(needsPointer, p.Type())
 	case f.needsDecoder && !p.decoded && !p.untyped && !p.isInlined() && !p.isNil():
-		var err error
-		if p.back, err = roundTrip(p.Value); err != nil {
-			return lost(isUndecodable, p.Type(), err)
-		}
-		p.decoded = true
+		return undecided
 	}
 	marshaled := p.isMarshaled()
 	if f.methodSource != nil && (marshaled || !(f.marshals || p.untyped)) {

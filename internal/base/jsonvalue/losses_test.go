@@ -62,7 +62,7 @@ func TestRefusesWhatDoesNotDecode(t *testing.T) {
 		*details `json:"details"`
 	}
 	wantRefusals(t, map[string]refusal{
-		"an error":              {box[[]error]{[]error{nil, errors.New("full")}}, "field V[1] could not be decoded into its type error"},
+		"an error":              {box[[]error]{[]error{nil, errors.New("full")}}, "field V[] could not be decoded"},
 		"another interface":     {box[fmt.Stringer]{time.March}, "field V could not be decoded"},
 		"no unmarshaler":        {box[color]{1}, "field V could not be decoded"},
 		"no unmarshaler of key": {box[map[upperKey]int]{map[upperKey]int{{"a"}: 1}}, "field V could not be decoded"},
@@ -75,11 +75,14 @@ func TestRefusesWhatDoesNotDecode(t *testing.T) {
 	}
 }
 
-// Only some releases of Go decode such a key.
-func TestPointerAsAKey(t *testing.T) {
-	value := map[*big.Int]int{big.NewInt(1): 1}
-	if raw, err := (Codec{}).Marshal(value); err == nil && json.Unmarshal(raw, new(map[*big.Int]int)) != nil {
-		t.Errorf("%s is accepted, and cannot be decoded", raw)
+// Only some releases of Go decode these values.
+func TestAcceptsOnlyWhatDecodes(t *testing.T) {
+	for _, value := range []any{map[*big.Int]int{big.NewInt(1): 1}, box[struct{ time.Time }]{}} {
+		if raw, err := (Codec{}).Marshal(value); err == nil {
+			if _, err := decode(raw, reflect.TypeOf(value)); err != nil {
+				t.Errorf("%s is accepted, and cannot be decoded: %v", raw, err)
+			}
+		}
 	}
 }
 

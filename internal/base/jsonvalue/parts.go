@@ -10,9 +10,9 @@ import (
 type part struct {
 	reflect.Value
 	// back is the same part of a decoded copy. It is the zero Value if the copy lacks the part, or if
-	// nothing around the part has been decoded.
+	// there is no copy.
 	back    reflect.Value
-	decoded bool   // the part, or one around it, has been decoded
+	decoded bool   // there is a copy
 	untyped bool   // it is in an interface, so the decoder does not know its type
 	field   *field // that holds the part, perhaps through a pointer; may be nil
 }
@@ -39,7 +39,9 @@ func (l *loss) Unwrap() error { return l.problem }
 
 // below puts a step before the path, and limits the path's length.
 func (l *loss) below(step string, args ...any) *loss {
-	l.path = fmt.Sprintf("%.200s", fmt.Sprintf(step, args...)+l.path)
+	if l != undecided {
+		l.path = fmt.Sprintf("%.200s", fmt.Sprintf(step, args...)+l.path)
+	}
 	return l
 }
 
