@@ -2,6 +2,7 @@ package blob
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"iter"
 
@@ -57,6 +58,15 @@ func (r *Reader) Follow() iter.Seq2[[]byte, error] {
 func (v *version) next(h head, at kv.Revision) (*version, error) {
 	if h.ID != v.ID || h.Size < v.Size {
 		return nil, ErrReplaced
+	}
+	if h.Revision != v.Revision && h.writes != v.writes+1 && v.tail.start > 0 { // the heads in between are unknown
+		last, err := v.keys().Get(v.ctx, chunkKey(v.ID, v.tail.start), kv.AtLeast(at), kv.AtRevision(at))
+		if errors.Is(err, kv.ErrNotFound) || last.ModRevision > v.at {
+			err = ErrReplaced
+		}
+		if err != nil {
+			return nil, err
+		}
 	}
 	next, err := v.newVersion(v.ctx, h, at)
 	tail := make([]byte, len(v.tail.data))

@@ -16,6 +16,7 @@ type head struct {
 	Info
 	Chunks int    `json:"chunks"`
 	tail   []byte // sealed
+	writes int64  // the Version of its key
 }
 
 // signature returns how a stored head begins if it refers to the same chunks as h, or like h to none.
@@ -49,6 +50,7 @@ func decode(item kv.Item, err error) (h head, _ error) {
 	h.Revision = item.ModRevision
 	h.Lease = item.Lease
 	h.tail = tail
+	h.writes = item.Version
 	return h, nil
 }
 

@@ -53,6 +53,7 @@ func (b Bucket) newVersion(ctx context.Context, h head, at kv.Revision) (*versio
 		Info:   h.Info,
 		ctx:    ctx,
 		at:     at,
+		writes: h.writes,
 		tail:   piece{h.Size - int64(len(tail)), h.Size, tail},
 	}
 	if v.tail.start < 0 {
@@ -67,9 +68,10 @@ var errGap = refuse(kv.ErrCorrupt, "the blob's chunks do not add up to its size"
 type version struct {
 	Bucket
 	Info
-	ctx  context.Context
-	at   kv.Revision
-	tail piece
+	ctx    context.Context
+	at     kv.Revision
+	writes int64 // of the head
+	tail   piece
 	// window has the chunks that were read last. It is replaced and never changed, so concurrent
 	// calls of ReadAt need not wait for each other's requests.
 	window atomic.Value // of []piece

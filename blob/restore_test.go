@@ -43,14 +43,17 @@ func TestSweepSparesAHeadThatHasJustBeenImported(t *testing.T) {
 
 func TestFollowRefusesAnotherContinuation(t *testing.T) {
 	inEachMode(t, func(f *fixture) {
-		for _, size := range []int{10, chunkBytes} {
+		// The first size is what the reader has, which may end in the tail or with a chunk.
+		for _, sizes := range [][]int{{5, 10}, {5, chunkBytes}, {5000, 9000}, {5000, 5000, 5000}} {
 			f.create("log")
 			early := f.items("n/")
-			f.append("log", []byte("first"))
+			f.append("log", noise(2, sizes[0]))
 			r := f.open("log")
 			value(io.ReadAll(r))(f)
 			f.restore(early)
-			f.append("log", noise(1, size))
+			for _, size := range sizes[1:] {
+				f.append("log", noise(1, size))
+			}
 			value(f.bucket.Finish(f.ctx, "log"))(f)
 			var last error
 			for piece, err := range r.Follow() {
