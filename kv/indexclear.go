@@ -37,9 +37,6 @@ func (t IndexedTable[T]) clear(ctx context.Context, began Revision) error {
 	copiesLeft := t.removeCopies(ctx, began) != nil // if the disk is full, deleting the records must still be tried
 	err := t.inRecordBatches(ctx, began, func(keys []string) error {
 		_, err := t.deleteRecords(ctx, keys, recordWrite[T]{delete: true}, nil)
-		if len(keys) == 1 && refusedWith(err, ErrTooLarge) { // the record has too many rows
-			_, err = t.deleteRecords(ctx, keys, recordWrite[T]{delete: true, leaveRows: true}, nil)
-		}
 		return err
 	})
 	if err != nil {

@@ -19,8 +19,9 @@ import (
 // DeleteWhere lists the records at one revision, like Find, and deletes them in batches. Each batch checks its
 // records again, so a record that has ceased to match stays. So do records that match only after the
 // start, records that cannot be decoded, and the keys of locks; see [Table]. If the Codec lacks the
-// encryption key of a record, DeleteWhere stops with that error. If a record is written so often that it
-// cannot be checked and deleted in between, DeleteWhere finishes the others, and returns ErrConflict.
+// encryption key of a record, DeleteWhere finishes the others, and returns that error. So it does with
+// ErrConflict if a record is written so often that it cannot be checked and deleted in between.
+// Like Delete, it leaves a record's rows to Rebuild if they are too many for a transaction.
 //
 // After an error, the number has the deletions that are known to be done, and you can call it again. Like Clear,
 // it refuses to select by key if the table's Prefix ends in a letter or a digit.
@@ -35,12 +36,17 @@ func (t IndexedTable[T]) DeleteWhere(ctx context.Context, index string, r Range,
 		return 0, err
 	}
 	d := selectiveDeletion[T]{table: t}
+	var wrongKey error
 	d.matches = func(e Entry[T], err error) bool {
+		if sealed.NeedsOtherKeys(err) {
+			wrongKey = err
+		}
 		return err == nil && !mayBeLock(e.Item) &&
 			(index == "" || slices.ContainsFunc(t.Indexes[t.position(index)].Values(e.Value), r.Contains)) &&
 			(match == nil || match(e))
 	}
-	if err = d.run(ctx, found); err != nil && d.deleted > 0 {
+	err = d.run(ctx, found)
+	if err = cmp.Or(err, wrongKey); err != nil && d.deleted > 0 {
 		err = withOutcome(err, OutcomeUnknown) // of the whole call, and not of its last batch
 	}
 	return d.deleted, err
@@ -59,7 +65,7 @@ type selectiveDeletion[T any] struct {
 func (d *selectiveDeletion[T]) run(ctx context.Context, found iter.Seq2[Entry[T], error]) error {
 	var keys []string
 	for e, err := range found {
-		if err != nil && (!errors.Is(err, ErrUndecodable) || sealed.NeedsOtherKeys(err)) {
+		if err != nil && !errors.Is(err, ErrUndecodable) {
 			return err
 		}
 		if d.matches(e, err) {
@@ -125,5 +131,9 @@ func (t IndexedTable[T]) deleteRecords(ctx context.Context, keys []string, delet
 		n += int64(len(deleted))
 		return err
 	})
+	if len(keys) == 1 && refusedWith(err, ErrTooLarge) && !deletion.leaveRows { // the record has too many rows
+		deletion.leaveRows = true
+		return t.deleteRecords(ctx, keys, deletion, busy)
+	}
 	return n, err
 }
