@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -410,4 +411,32 @@ func TestHeadIsNotTakenForALock(t *testing.T) {
 
 	from.call(0, "3 deleted", append([]string{"copy", from.Prefix, "--delete"}, history...)...)
 	from.wantChunks(0)
+}
+
+func TestImportDoesNotAdoptTheChunksOfAStoppedOne(t *testing.T) {
+	for other, code := range map[int]int{6000: exitConflict, 20_000: exitUnknown} { // the latter writes a chunk first
+		from, to := newBucket(t), newBucket(t)
+		from.grow(noise(1, 5000))
+		early := tempFile(t, from.export())
+		from.grow(noise(2, other))
+		lines := slices.Collect(strings.Lines(from.export()))
+		to.call(0, "", "import", tempFile(t, strings.Join(lines[:len(lines)-1], ""))) // all but the head
+		from.call(0, "", "import", early)
+		from.grow(noise(3, 6000))
+		to.call(code, "do not fit the blob", "import", "--if-absent", tempFile(t, from.export()))
+		if _, err := to.read("log"); !errors.Is(err, kv.ErrNotFound) {
+			t.Errorf("reading the blob gives %v, want ErrNotFound", err)
+		}
+	}
+}
+
+func TestHeadIsNotTakenForAChunk(t *testing.T) {
+	const name = "doc/AAAAAAAAAAAAAAAAAAAAAAAAAA/0000000000000001"
+	b := newBucket(t)
+	b.put(name, noise(1, 2*chunkBytes+4090))
+	earlier := tempFile(t, b.export())
+	b.put(name, noise(2, chunkBytes))
+	b.call(0, "", "import", earlier)
+	b.want(name, noise(1, 2*chunkBytes+4090))
+	b.wantChunks(2)
 }

@@ -71,7 +71,7 @@ func isChunk(key string, value []byte) bool {
 		return false
 	}
 	m := partKey.FindStringSubmatch(key)
-	return m != nil && m[1] != ""
+	return m != nil && m[1] != "" && parseHead(value).start == "" // a blob's name can have any form
 }
 
 // keyAt returns the key of a chunk that ends at offset.

@@ -3,8 +3,10 @@ package records
 import (
 	"context"
 	"iter"
+	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/replkv/replkv/internal/base/lockkey"
 	"github.com/replkv/replkv/internal/cli"
@@ -113,12 +115,10 @@ func (c *Copier) prune(ctx context.Context, r kv.Range) error {
 		}
 		return c.remove(ctx, surplus)
 	})
-	for bucket, keys := range parts {
-		if failed == nil {
-			failed = c.removeParts(ctx, bucket, keys)
-		}
+	if failed != nil {
+		return failed
 	}
-	return failed
+	return c.removeParts(ctx, parts)
 }
 
 // spares reports whether a key belongs to a lock or is a queue's pause. A pause may be what keeps the workers
@@ -136,15 +136,24 @@ func (c *Copier) spares(ctx context.Context, item kv.Item) (bool, error) {
 // removeParts deletes those of the keys whose ID belongs to no blob and no upload of the bucket. A head can
 // stay although the source has another one, for example because of IfAbsent. An upload may still be
 // running. If it is not, package blob sweeps it with all its chunks.
-func (c *Copier) removeParts(ctx context.Context, bucket string, keys []string) error {
-	inUse, err := idsInUse(ctx, c.DB, bucket)
+func (c *Copier) removeParts(ctx context.Context, byBucket map[string][]string) error {
+	var mu sync.Mutex // protects unused
+	var unused []string
+	_, err := concurrently(slices.Collect(maps.Keys(byBucket)), func(bucket string) error {
+		inUse, err := idsInUse(ctx, c.DB, bucket)
+		mu.Lock()
+		defer mu.Unlock()
+		for _, key := range byBucket[bucket] {
+			if _, id := splitPart(key); !inUse[id] {
+				unused = append(unused, key)
+			}
+		}
+		return err
+	})
 	if err != nil {
 		return err
 	}
-	return c.remove(ctx, slices.DeleteFunc(keys, func(key string) bool {
-		_, id := splitPart(key)
-		return inUse[id]
-	}))
+	return c.remove(ctx, unused)
 }
 
 // remove deletes keys. Like Load, it marks records, and leaves alone the keys of the indexes that

@@ -308,7 +308,7 @@ func (r *remoteLeases) list(ctx context.Context) error {
 // leaseCallers is how many leases are looked up or created at once.
 const leaseCallers = 128
 
-// concurrently calls do for each lease, until a call fails. It returns how many leases come before
+// concurrently calls do for each lease or other item, until a call fails. It returns how many come before
 // the first that has failed, and that error.
 func concurrently[L any](leases []L, do func(L) error) (done int, err error) {
 	errs := make([]error, len(leases))

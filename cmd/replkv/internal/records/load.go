@@ -8,6 +8,7 @@ import (
 	"io"
 	"iter"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -72,7 +73,8 @@ type Loader struct {
 	leases loadedLeases
 	drift  drift
 
-	busyWorkers map[string]bool // see isLock
+	busyWorkers  map[string]bool // see isLock
+	mixedFolders sync.Map        // the folders of chunks in which the input and the cluster differ; see checkChunks
 }
 
 // A page of records is written while the next one is read.
@@ -251,6 +253,9 @@ func (l *Loader) send(ctx context.Context, records []Record, leases map[kv.Lease
 			l.DryRun("put", r.Key)
 		}
 		return len(records), nil
+	}
+	if err := l.checkChunks(ctx, records); err != nil {
+		return 0, err
 	}
 	w := kv.NewBulkWriter(ctx, blobStore{l.store, l})
 	defer func() {

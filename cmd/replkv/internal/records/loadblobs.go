@@ -30,9 +30,6 @@ func (s blobStore) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
 	var mu sync.Mutex // protects t
 	_, err := concurrently(s.withoutPlainDeletions(ctx, t.Then), func(op kv.Op) error {
 		key, _ := op.Range.Single()
-		if isChunk(key, op.Value) {
-			return s.checkChunk(ctx, key, op.Value)
-		}
 		more, err := s.prepareHead(ctx, key, op)
 		mu.Lock()
 		defer mu.Unlock()
@@ -73,25 +70,36 @@ func (s blobStore) withoutPlainDeletions(ctx context.Context, ops []kv.Op) (rest
 	return rest
 }
 
-// checkChunk refuses a chunk that overlaps a different one of a blob in the cluster, because readers would
+// checkChunks refuses a chunk that overlaps a different one of a blob in the cluster, because readers would
 // get a mixture. A growing blob keeps its ID, so after a restore it can have two continuations.
-func (s blobStore) checkChunk(ctx context.Context, key string, value []byte) error {
-	folder, start := startOf(key, value)
-	for other, err := range s.Scan(ctx, kv.Prefix(folder).After(start), kv.Limit(1)) {
-		if err != nil {
-			return unlessDenied(err)
-		}
-		if _, start := startOf(other.Key, other.Value); start >= key || bytes.Equal(other.Value, value) {
+//
+// If no blob has that ID, the keys may be the application's own, so only a head that refers to them is refused.
+func (l *Loader) checkChunks(ctx context.Context, records []Record) error {
+	var buckets sync.Map // from a prefix to the function that reads its IDs once
+	_, err := concurrently(records, func(r Record) error {
+		if !isChunk(r.Key, r.Value) {
 			return nil
 		}
-		bucket, id := splitPart(key)
-		if inUse, err := idsInUse(ctx, s, bucket); !inUse[id] {
-			return err
+		folder, start := startOf(r.Key, r.Value)
+		for other, err := range l.DB.Scan(ctx, kv.Prefix(folder).After(start), kv.Limit(1)) {
+			if err != nil {
+				return unlessDenied(err)
+			}
+			if _, start := startOf(other.Key, other.Value); start >= r.Key || bytes.Equal(other.Value, r.Value) {
+				return nil
+			}
+			l.mixedFolders.Store(folder, true)
+			bucket, id := splitPart(r.Key)
+			ids, _ := buckets.LoadOrStore(bucket, sync.OnceValues(func() (map[string]bool, error) { return idsInUse(ctx, l.DB, bucket) }))
+			if inUse, err := ids.(func() (map[string]bool, error))(); !inUse[id] {
+				return err
+			}
+			return fmt.Errorf(`%v: %w: the blob with the ID in %q has other content in the cluster; `+
+				`find it with "replkv blob ls -o json", and delete it with "replkv blob rm"`, r, kv.ErrConflict, folder)
 		}
-		return fmt.Errorf(`%w: the blob with the ID in %q has other content in the cluster; `+
-			`find it with "replkv blob ls -o json", and delete it with "replkv blob rm"`, kv.ErrConflict, folder)
-	}
-	return nil
+		return nil
+	})
+	return err
 }
 
 // idsInUse returns the IDs of a bucket's uploads and blobs. Only these tell the keys of a blob from other keys
@@ -185,7 +193,7 @@ func (s blobStore) requireChunks(ctx context.Context, key string, h head) ([]kv.
 	}
 	last := keyAt(folder, h.lastEnd)
 	found, err := s.Count(ctx, kv.Key(last))
-	if err == nil && (found == 0 || n > h.Chunks) {
+	if _, mixed := s.loader.mixedFolders.Load(folder); err == nil && (mixed || found == 0 || n > h.Chunks) {
 		err = fmt.Errorf(`%w: the chunks in %q do not fit the blob; if "replkv blob ls -o json" has no blob with that ID, `+
 			`delete them with "replkv del --prefix", and repeat the command`, kv.ErrConflict, folder)
 	}
