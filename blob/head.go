@@ -27,6 +27,20 @@ func (h head) signature() []byte {
 	return []byte(`{"chunked":false`)
 }
 
+// sameChunks returns comparisons that hold while the head under key refers to the same chunks as h.
+// With a comparison of the revision, a busy appender would starve a slow caller.
+func (h head) sameChunks(key string) []kv.Compare {
+	if h.ID == "" {
+		return []kv.Compare{kv.RevisionIs(key, h.Revision)}
+	}
+	// The values between these bounds are those that begin with the signature.
+	lower := kv.ValueIs(key, h.signature())
+	lower.Is = kv.Greater
+	upper := kv.ValueIs(key, append(lower.Value, 0xff))
+	upper.Is = kv.Less
+	return []kv.Compare{lower, upper}
+}
+
 // encode leaves out the fields that the store keeps for each key.
 func (h head) encode() []byte {
 	h.Name = ""

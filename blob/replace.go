@@ -74,7 +74,10 @@ func (r *replacement) readOld(ctx context.Context) error {
 // deletes the chunks of whichever head it replaces, so a crash cannot leak them.
 func (r *replacement) commit(ctx context.Context, ops ...kv.Op) ([]kv.OpResult, error) {
 	for range maxAttempts {
-		swap := kv.Txn{If: r.oldRemains(), Then: ops}
+		swap := kv.Txn{If: r.old.sameChunks(heads + r.Name), Then: ops}
+		if r.options.Conditional {
+			swap.If = []kv.Compare{kv.RevisionIs(heads+r.Name, r.old.Revision)}
+		}
 		// An import can put back an early head of a growing blob, which knows nothing of later chunks.
 		if r.old.Chunked || r.old.Growing {
 			swap.Then = append(ops, deleteChunks(r.old.ID))
@@ -91,21 +94,6 @@ func (r *replacement) commit(ctx context.Context, ops ...kv.Op) ([]kv.OpResult, 
 		}
 	}
 	return nil, refuse(kv.ErrConflict, "other writers keep replacing the blob")
-}
-
-// oldRemains returns the comparisons under which r may commit. Without a condition, they require
-// only the same chunks. With the revision, a busy appender would starve a slow caller.
-func (r *replacement) oldRemains() []kv.Compare {
-	key := heads + r.Name
-	if r.options.Conditional || r.old.Revision == 0 {
-		return []kv.Compare{kv.RevisionIs(key, r.old.Revision)}
-	}
-	// The values between these bounds are those that begin with the signature.
-	lower := kv.ValueIs(key, r.old.signature())
-	lower.Is = kv.Greater
-	upper := kv.ValueIs(key, append(lower.Value, 0xff))
-	upper.Is = kv.Less
-	return []kv.Compare{lower, upper}
 }
 
 // guarded runs ops in one transaction, unless a part of the upload is gone.

@@ -103,7 +103,7 @@ func (r *replacement) endUpload(ctx context.Context) {
 	if r.Revision == 0 {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), discardTimeout)
 		defer cancel()
-		_ = r.discard(ctx, r.ID) // Sweep tries again
+		_ = r.discard(ctx, r.ID, heads+r.Name) // Sweep tries again
 	}
 }
 
@@ -118,13 +118,7 @@ func (b Bucket) Sweep(ctx context.Context) error {
 	for item, err := range kv.Sub(b.keys(), uploads).Scan(ctx, kv.All(), kv.Reverse()) {
 		headKey := string(item.Value)
 		if strings.HasPrefix(headKey, heads) && previous != item.Key+aliveSuffix {
-			// A copy of earlier keys can bring back the marker of an upload that has been committed,
-			// and an import can write its head at any time.
-			var items map[string]kv.Item
-			items, err = b.keys().GetMany(ctx, headKey)
-			if h, _ := decode(items[headKey], err); err == nil && h.ID != item.Key {
-				err = b.discard(ctx, item.Key, kv.Absent(uploads+item.Key+aliveSuffix), kv.RevisionIs(headKey, items[headKey].ModRevision))
-			}
+			err = b.discard(ctx, item.Key, headKey, kv.Absent(uploads+item.Key+aliveSuffix))
 		}
 		if err != nil {
 			return err
@@ -135,11 +129,16 @@ func (b Bucket) Sweep(ctx context.Context) error {
 }
 
 // discard deletes an upload if the conditions hold. It does nothing after the commit, which has
-// deleted the marker.
-func (b Bucket) discard(ctx context.Context, id string, conditions ...kv.Compare) error {
+// deleted the marker. A copy of earlier keys can bring that marker back, so discard also spares the
+// chunks that the head refers to.
+func (b Bucket) discard(ctx context.Context, id, headKey string, conditions ...kv.Compare) error {
+	committed := head{Chunked: true, Info: Info{ID: id}}
 	_, err := b.keys().Txn(ctx, kv.Txn{
-		If:   append(conditions, kv.Exists(uploads+id)),
-		Then: []kv.Op{deleteMarker(id), deleteChunks(id)},
+		If: append(conditions, kv.Exists(uploads+id)),
+		Then: []kv.Op{kv.TxnOp(kv.Txn{
+			If:   committed.sameChunks(headKey),
+			Else: []kv.Op{deleteMarker(id), deleteChunks(id)},
+		})},
 	})
 	return err
 }
