@@ -74,7 +74,8 @@ func findLoss(p part) *loss {
 // sourceLoss checks the embedded field whose marshaler encodes a struct.
 func sourceLoss(p part, source *field) *loss {
 	p.back = source.in(p.back)
-	if p.Value = source.in(p.Value); !p.IsValid() {
+	p.Value = source.in(p.Value)
+	if !p.IsValid() {
 		return nil
 	}
 	if l := findLoss(p); l != nil {
